@@ -18,7 +18,7 @@ from replication.ports import Family
 INTERVAL_S = 5.0
 FREED_BYTES_MIN = 1024 * 1024
 # A store that writes this much per interval compacts automatically, so a manual compaction must free more to pay off.
-# Each one also flushes all column families, which forces point-in-time recovery to pay for a flush per shipped run.
+# Otherwise point-in-time recovery would trigger one per shipped run, and each one flushes all column families.
 BUSY_BYTES = 1024 * 1024
 BUSY_FREED_BYTES_MIN = 64 * 1024 * 1024
 # The number of dropped versions in an outbox that justifies a compaction. A scan takes about 3 ms to skip this many.

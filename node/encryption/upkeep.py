@@ -100,7 +100,9 @@ class EncryptionUpkeep:
         return ""
 
     def follow(self, tables: Iterable[pb.Table], *, is_catalog_confirmed: bool) -> None:
-        """Start any purge, rewrite or key rotation that is due. Keys are rotated only if the catalog is confirmed."""
+        """Start any purge, rewrite or key rotation that is due. A possibly stale (unconfirmed) catalog rotates no
+        key.
+        """
         catalog = self._host.catalog
         if catalog is None or not catalog.encryption.root_key_id or self._is_working:
             return

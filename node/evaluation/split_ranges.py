@@ -45,6 +45,6 @@ def has_moved_part(request: data_pb2.Transaction, partition: int, end: bytes) ->
 
 
 def must_ask_parent(lineage: Lineage, operation: data_pb2.Operation) -> bool:
-    """Whether another router may have sent this client write to the parent before the split, so that it was applied."""
+    """Whether the parent partition may already have applied this client write, via another router before the split."""
     is_older = operation.issued_at < lineage.record.birth_time
     return is_older and operation.owner != data_pb2.ROUTER and operation.moved_from != lineage.parent

@@ -342,7 +342,7 @@ class NodeHost:
             group.election.refuse_transfers()
 
     def refuse_held(self) -> None:
-        """Reject the operations that have not started, so that routers retry them elsewhere. Called before exit."""
+        """Before exit, reject the operations that have not started, so that routers retry them elsewhere."""
         for replica in self.replicas.values():
             replica.refuse_held()
 

@@ -30,12 +30,11 @@ class KnownCatalog:
 
     @property
     def version(self) -> int:
-        """The version of the newest catalog, or 0 if there is none."""
         catalog = self.newest()
         return catalog.version if catalog is not None else 0
 
     def adopt(self, catalog: catalog_pb2.Catalog) -> bool:
-        """Keep a catalog from another node if it is newer, and return whether it was."""
+        """Keep a catalog from another node if it is newer than the known catalog. Return whether it was kept."""
         if catalog.version <= self.version:
             return False
         self._remote, self.has_changed = catalog, True

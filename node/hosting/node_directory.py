@@ -14,7 +14,7 @@ from typing import Final
 from replication.ports import Family, Store, StoreReader
 from wire import catalog_pb2
 
-# The first letters must differ from those of the keys in replication.log.records.
+# These keys must not start with the same letter as any key in replication.log.records.
 _KEY: Final = b"peers"
 _MET_KEY: Final = b"seen"
 # How many addresses to keep for nodes that connected but are not in this node's catalog.
@@ -22,12 +22,11 @@ UNLISTED_MAX: Final = 16
 
 
 def stored_nodes(store: StoreReader) -> catalog_pb2.Catalog:
-    """The last list of nodes in a store. It is empty if the nodes are still those of the settings."""
+    """Return the stored list of nodes. It is empty if the nodes have never differed from those in the settings."""
     return catalog_pb2.Catalog.FromString(store.get(Family.META, _KEY) or b"")
 
 
 def store_nodes(store: Store, catalog: catalog_pb2.Catalog) -> None:
-    """Add the nodes of a catalog to the store's batch."""
     record = catalog_pb2.Catalog(version=catalog.version, nodes=catalog.nodes, former_nodes=catalog.former_nodes)
     store.put(Family.META, _KEY, record.SerializeToString())
 
@@ -54,7 +53,8 @@ class NodeDirectory:
         self.peers: dict[str, str] = {}
         # The peers on other hosts.
         self.other_clocks: set[str] = set()
-        # These founders have had a store, so they must not start with an empty one (node.membership.founding).
+        # The founding nodes that have ever connected. Each had a store, so none may start empty
+        # (node.membership.founding).
         self.founders_met = set((store.get(Family.META, _MET_KEY) or b"").decode().split())
         self.on_changed: Callable[[], None] = lambda: None
         self._adopt(stored_nodes(store))
@@ -65,7 +65,9 @@ class NodeDirectory:
 
     @property
     def unlisted(self) -> dict[str, str]:
-        """The addresses of nodes that connected but are not in this node's catalog. They must have a newer catalog."""
+        """The addresses of nodes that connected but are not in this node's catalog, which must therefore be
+        outdated.
+        """
         return {node_id: address for node_id, address in self._announced.items() if node_id not in self._listed}
 
     def take(self, catalog: catalog_pb2.Catalog) -> bool:

@@ -1,8 +1,8 @@
 """Decides which replicas this node opens and deletes, according to its newest catalog. Pure.
 
 Invariants: a node with intact data opens a replica only if the catalog or an applied split places it here, so a delayed
-message leaves nothing behind. A replica is deleted only after a membership without it was committed that is at least as
-recent as its own. No other replica can then depend on it, regardless of which entries any of them has lost.
+message cannot create an orphan. A replica is deleted only after its group has committed a membership that excludes it
+and is at least as recent as the replica's own. No other replica can then depend on it, even after losing entries.
 """
 
 from __future__ import annotations
@@ -33,7 +33,6 @@ class Placement:
         self._parents: dict[int, int] = {}
 
     def take(self, catalog: catalog_pb2.Catalog) -> None:
-        """Base all further decisions on `catalog`."""
         self._named = frozenset(one.id for one in catalog.partitions if is_assigned_to(one, self._node_id))
         self.memberships = {
             one.id: first_membership(one.replicas).at(one.generation) for one in catalog.partitions if one.replicas
@@ -44,7 +43,7 @@ class Placement:
         """Return the groups to open at startup, in order, each with its initial voters.
 
         A group that was initially placed here and never left gets the voters of that placement. Any other stored group
-        gets none, and uses its stored membership or its leader's. The initial placement would bring back old voters.
+        gets no voters, because the initial placement is outdated. It uses its stored membership or its leader's.
         """
         first = {
             group_id: replicas
@@ -56,13 +55,13 @@ class Placement:
     def may_open(self, group_id: int, kind: Kind, children: Children, *, is_marked: bool = False) -> bool:
         """Whether a message of this kind, for a group that has no replica here, should open an empty replica.
 
-        A node that has lost data (`is_marked`) may be a voter without knowing it, and recovery from quorum loss needs
-        every voter. It therefore trusts the sender over the catalog, which may be unavailable or may have lost a move.
+        A node that has lost data (`is_marked`) may be a voter without any record of it, and recovery from quorum loss
+        needs every voter. Such a node trusts the sender over the catalog, which may be unavailable or have lost a move.
         """
         is_needed = is_marked and kind in _OPENING_OR_ELECTING
         if group_id in self._placed:
             return is_needed or (kind in _OPENING and group_id in self._named)
-        # A child may need the vote of a node that skipped its parent's split, before it has ever had a leader.
+        # A child's first election may need the vote of a node that never applied the parent's Split entry.
         if kind not in _OPENING_OR_ELECTING:
             return False
         if group_id not in self.memberships:
@@ -70,7 +69,7 @@ class Placement:
         return (is_needed or group_id in self._named) and not self._awaits_split(group_id, children)
 
     def _awaits_split(self, group_id: int, children: Children) -> bool:
-        """Whether a local ancestor has yet to apply the split that will create this group from its own rows."""
+        """Whether an ancestor partition on this node has yet to apply the split that leads to this group."""
         while (parent := self._parents.get(group_id)) is not None:
             if parent in children:
                 return group_id not in children[parent]
@@ -78,7 +77,7 @@ class Placement:
         return False
 
     def unplaced(self, held: Iterable[int]) -> list[int]:
-        """Return the groups in `held` that are in the catalog but do not list this node."""
+        """Return the groups in `held` that the catalog places only on other nodes."""
         return sorted(group_id for group_id in held if group_id in self.memberships and group_id not in self._named)
 
     def may_delete(
@@ -86,12 +85,12 @@ class Placement:
     ) -> bool:
         """Whether an unplaced replica may be deleted. `membership` is the last in its log, `applied` its applied index.
 
-        It is not enough that its own log does not list it as a voter: it may have lost the entry that made it one, and
-        a replica that has that entry might be unable to win an election without it. Either a leader must dismiss it, or
-        the catalog must have a membership that is at least as recent as its own. A replica that has lost data always
-        waits for a leader, because recovery from quorum loss may need it.
+        The replica's own log is not proof enough: the replica may have lost the entry that made it a voter, and a peer
+        that has that entry might need its vote. Either a leader must dismiss the replica, or the catalog's membership
+        must be at least as recent as `membership`. A replica that has lost data (`is_marked`) always waits for a
+        dismissal, because recovery from quorum loss may need it.
         """
         generation = self.memberships[group_id].index
-        # If it is still a member after applying up to the catalog's generation, the group has lost that change.
+        # If this node is still a member after applying up to the catalog's generation, the group has lost the removal.
         is_contradicted = self._node_id in membership.members and applied >= generation
         return is_dismissed or (generation >= membership.index and not is_marked and not is_contradicted)

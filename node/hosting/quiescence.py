@@ -32,7 +32,8 @@ class Quiescence:
             replicas.groups, settings, clock.monotonic, lambda group_id: replicas[group_id].has_work, send, take
         )
         self.is_on = False
-        # While quiescent, the delay until the host's next timer call, unless `on_end` is called first.
+        # While quiescent, the delay until the host's next timer call. `on_end` is called if quiescence ends before
+        # that.
         self.seconds = 0.0
         self.on_end: Callable[[], None] = lambda: None
         self._next_event_at = 0.0
@@ -40,7 +41,7 @@ class Quiescence:
 
     @property
     def number(self) -> int:
-        """The number of the current quiescent period, or 0. While it stays the same and nonzero, no group changes."""
+        """The number of the current quiescent period, or 0 if not quiescent. No group changes within one period."""
         return self._begun if self.is_on else 0
 
     def try_continue(self, now: float) -> bool:

@@ -1,7 +1,7 @@
-"""One replica of one partition on this node: its Raft group, its state, and its leadership while it has one.
+"""One replica of one partition on this node: its Raft group, its state and, while it leads, its Leadership.
 
-Driven by node.hosting.turn_scheduler. Operations wait here for the next turn. A replica that has won an election but is
-not yet ready to lead keeps them, and a follower rejects them. The leader's logic is in node.leader.
+Driven by node.hosting.turn_scheduler. Operations are queued here for the next turn. A follower rejects them, and a new
+leader keeps them queued until it is ready. The leader's logic is in node.leader.
 """
 
 from __future__ import annotations
@@ -102,7 +102,7 @@ class Replica:
         return True
 
     def _take_read_round(self, session: RouterSession, operation: data_pb2.Operation) -> bool:
-        """Accept one round of a read transaction, and return True if it needs a turn. Most bypass the write queue."""
+        """Serve or queue one round of a read transaction, and return True if a turn is needed."""
         leadership = self.leadership
         if leadership is not None:
             if operation.kind == data_pb2.READ_TOGETHER:
@@ -168,7 +168,7 @@ class Replica:
             return True
         if leadership is None:
             return bool(writes)
-        # A full queue needs no turn: proposals complete only in a turn, which then checks this again.
+        # Work blocked by the in-flight limit needs no turn yet: the turn that completes a proposal checks this again.
         return writes.has_ready_writes or (leadership.indexing.wants_step() and not writes.is_full)
 
     @property
@@ -199,7 +199,6 @@ class Replica:
 
     @property
     def proposals_total(self) -> int:
-        """The number of log entries that this replica has proposed since it was opened."""
         return self._writes.entries_total
 
     @property
@@ -213,13 +212,13 @@ class Replica:
         return max(0, self._wall_ms() - oldest) if oldest is not None else 0
 
     def is_backfilled(self, index_id: int) -> bool:
-        """Whether every item of this partition is in the index. False if the index has not been started here."""
+        """Whether every item of this partition is in the index. False if the partition has not begun the index."""
         return self.state.is_backfilled(index_id)
 
     # ------------------------------------------------------------------ the steps of a turn, in order
     @property
     def is_steady(self) -> bool:
-        """Whether a partial turn suffices: no transfer is pending, and the replica is not a new, unready leader."""
+        """Whether `write` and `commit` may replace a full turn. False during a transfer, and for an unready leader."""
         return not self.transfer.paused_until and (self.leadership is not None or not self.group.is_leader)
 
     def turn(self, now: float) -> None:
@@ -253,7 +252,7 @@ class Replica:
             self._read_arrived()
 
     def write(self, now: float, *, is_busy: bool) -> None:
-        """Run the partial turn of a steady replica that has only new writes: propose them and send the appends."""
+        """Propose the new writes and send the appends, without a Raft tick. Requires `is_steady`."""
         self.turn(now)
         self.group.ship(is_busy=is_busy)
 
@@ -284,7 +283,7 @@ class Replica:
         return self.has_arrivals and (self.leadership is not None or not group.is_leader)
 
     def commit(self) -> bool:
-        """Run a steady replica's partial turn that only commits and applies. Return True if queued work can run."""
+        """Commit and apply entries, without a Raft tick. Requires `is_steady`. Return True if queued work can run."""
         self.group.advance()
         self.state.flush()
         return self.has_arrivals
@@ -306,7 +305,7 @@ class Replica:
         return wants_turn
 
     def _respond_when_indexed(self, index: int, respond: Callable[[], None]) -> None:
-        """Call `respond` for the just-applied entry at `index`, now or once global indexes have its changes."""
+        """Call `respond` for the entry just applied at `index`, either now or once global indexes have its changes."""
         outbox = self.state.outbox
         if not (outbox and self._cluster.index_wait_s and self._index_responses.hold(index, outbox, respond)):
             respond()
@@ -318,7 +317,9 @@ class Replica:
             leadership.close()
 
     def refuse_held(self) -> None:
-        """Reject all queued operations with NOT_LEADER, and fail the queued internal entries. None was proposed."""
+        """Reject all queued operations with NOT_LEADER, and fail the queued internal entries. None is in the log
+        yet.
+        """
         leader = self.group.leader_id
         writes = self._writes.clear()
         reads, self._reads = self._reads, []

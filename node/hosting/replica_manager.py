@@ -37,7 +37,6 @@ class ReplicaManager:
         self.births = ChildBirths(parts, replicas, self.open)
 
     def open(self, group_id: int, first_voters: tuple[str, ...]) -> RaftReplica:
-        """Open a replica from the store, or create an empty one."""
         replica = self._replicas.open(group_id, first_voters)
         group, replica.state.births = replica.group, self.births
         self._routers.update_replicas((group,))
@@ -57,7 +56,7 @@ class ReplicaManager:
         self._routers.replica_deleted(replica)
 
     def publish_catalog(self) -> bool:
-        """Pass a changed catalog on. Returns whether another turn is needed, to store or delete something."""
+        """Pass a changed catalog to replicas and routers. Return True if a turn must then store or delete something."""
         self.catalog.has_changed = False
         catalog, needs_turn = self.catalog.newest(), False
         if catalog is not None:

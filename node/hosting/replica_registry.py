@@ -75,19 +75,18 @@ class Replicas(dict[int, Replica]):
         self._parts = parts
         self._shared_prefixes = SharedPrefixes(parts.store)
         self._placement = Placement(parts.settings.node_id, parts.settings.partitions)
-        # The Raft group of each replica, which is all that the replication package sees of it.
+        # The RaftReplica of each replica. The replication package sees only these.
         self.groups: dict[int, RaftReplica] = {}
         # Groups that are hosted here although the catalog does not list this node for them. Usually empty.
         self.unplaced: list[int] = []
         self._known_memberships: dict[int, Membership] = {}
         placed = [nodes for group_id, nodes in parts.settings.partitions.items() if group_id != CATALOG_PARTITION]
         counts = Counter(node_id for nodes in placed for node_id in nodes)
-        # The number of data replicas initially placed on this node or, if it joined later, the most on any node.
+        # The number of data replicas initially placed on this node. A node that joined later uses the highest count.
         self._planned_count = counts[parts.settings.node_id] or max(counts.values(), default=1)
         self.on_opened: Callable[[Replica], None] = lambda _: None
 
     def at_start(self) -> dict[int, tuple[str, ...]]:
-        """Return the groups to open at startup, each with its initial voters."""
         store = self._parts.store
         return self._placement.at_start(stored_groups(store), retired_groups(store))
 
@@ -95,8 +94,8 @@ class Replicas(dict[int, Replica]):
     def history_bytes_max(self) -> int:
         """The size limit for each replica's stream records.
 
-        It normally does not depend on the number of replicas here: if it shrank when one arrived, writes would be
-        rejected. It shrinks only if the node has more replicas than planned and has reached its overall limit.
+        The limit normally ignores how many replicas the node has now, because shrinking it when a replica arrives would
+        reject writes. It shrinks only if the node has more replicas than planned and has reached its overall limit.
         """
         node_bytes_max, held = self._parts.settings.streams.node_bytes_max, len(self) - (CATALOG_PARTITION in self)
         is_full = held > self._planned_count and self.history_bytes() >= node_bytes_max
@@ -106,7 +105,6 @@ class Replicas(dict[int, Replica]):
         return sum(replica.state.history.size_bytes for replica in self.values())
 
     def may_open(self, group_id: int, kind: Kind) -> bool:
-        """Whether a message of this kind, for a group that has no replica here, should open an empty replica."""
         children = {
             one: {split.child: split.voters[:] for split in replica.state.lineage.record.children}
             for one, replica in self.items()
@@ -183,13 +181,14 @@ class Replicas(dict[int, Replica]):
         return has_stored
 
     def _known_membership(self, group_id: int) -> Membership:
-        """Return the newest membership seen in any catalog. It is persisted, as a recovery may find only stale ones."""
+        """Return the newest membership seen in any catalog. It is persisted because a recovered catalog may be
+        older.
+        """
         if group_id not in self._known_memberships:
             self._known_memberships[group_id] = read_known_membership(self._parts.store, group_id)
         return self._known_memberships[group_id]
 
     def deletable(self) -> list[int]:
-        """Return the unplaced replicas that can now be deleted safely."""
         return [
             group_id
             for group_id in self.unplaced

@@ -49,7 +49,6 @@ class Routers:
             session.push_catalog(catalog)
 
     def publish_leader(self, group: RaftReplica) -> None:
-        """Send a group's new leader or term to all routers."""
         for session in self.sessions:
             session.push_leader(group.group_id, group.leader_id, group.term)
 
@@ -60,15 +59,15 @@ class Routers:
             session.push_leader(replica.group.group_id, None, replica.group.term)
 
     def update_replicas(self, groups: Iterable[RaftReplica]) -> None:
-        """Set whether each group has readers on this node, and the configured artificial replica delay.
+        """Tell each group whether it serves reads on this node, and set the configured artificial replica delay.
 
-        Routers normally read from their own AZ. A replica that gets a read from another AZ sets the flag itself.
+        Routers normally read from their own AZ. A replica that gets a read from another AZ enables the flag itself.
         """
         settings = self._settings
         is_read = any(session.az == settings.az for session in self.sessions)
         delay_s = effective_value(self._catalog.newest(), "replica_delay_ms", settings.replica_delay_ms) / 1000
         for group in groups:
-            # Every node acts on the catalog, so it needs each change at once.
+            # Every node acts on the catalog, so catalog replicas must apply each change at once.
             is_catalog = group.group_id == CATALOG_PARTITION
             group.follower.set_serves_reads(is_read or is_catalog)
             group.follower.delayed_commits.set_delay(0.0 if is_catalog else delay_s)

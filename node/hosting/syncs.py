@@ -89,7 +89,7 @@ class Syncs:
         committing: list[int] = []
         for group, index in covered:
             if self._groups.get(group.group_id) is not group:
-                continue  # the replica was deleted, and the sync does not cover the log of a reopened one
+                continue  # the replica was deleted; if it has been reopened, this sync does not cover its new log
             if group.synced(index):
                 committing.append(group.group_id)
         for target, group_id, message in self.durability.sync_ended():

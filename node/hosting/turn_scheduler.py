@@ -1,10 +1,9 @@
 """Schedules and runs the turns of a node: all work that has arrived, then one write batch, then one sync.
 
 node.hosting.host marks the groups that have work. A turn evaluates and proposes writes, ticks the groups, sends
-appends, writes the shared batch, and starts a sync in a thread unless one is running. Most groups need only one of
-these steps, because they have only new writes or only entries to commit. Invariant (invariant 2): a response is sent
-after the batch with its effect is written. A failed write or sync stops the process, because the contents of the disk
-are then unknown.
+appends, writes the shared batch, and starts a sync in a thread unless one is running. Most groups get only a partial
+turn, because they have only new writes or only entries to commit. Invariant 2: a response is sent after the batch with
+its effect is written. A failed write or sync stops the process, because the contents of the disk are then unknown.
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ class Turns:
         dispatch: Callable[[str, int, Message], None],
         stop_process: Callable[[BaseException], None],
     ) -> None:
-        """`dispatch` receives the messages for single groups that are unpacked from shared messages."""
+        """`dispatch` receives each per-group message that is unpacked from a multi-group message."""
         settings, groups, monotonic = parts.settings, replicas.groups, parts.clock.monotonic
         self._replicas, self._groups = replicas, groups
         self._links = links
@@ -54,7 +53,7 @@ class Turns:
         self.strong_reads = StrongReads(replicas, read_rounds)
         self.shared_appends = SharedAppends(groups, links.send, self._send_when_synced, dispatch)
         self.manager = ReplicaManager(parts, replicas, routers, self.syncs, self.shared_appends)
-        # The groups that need a full turn, that have new writes, and that have entries to commit or apply.
+        # Group ids. `dirty` need a full turn, `writing` have new writes, `committing` have entries to commit or apply.
         self.dirty, self.writing, self.committing = set[int](), set[int](), set[int]()
         # The number of operations and messages received since the last turn.
         self.arrivals = 0
@@ -75,7 +74,6 @@ class Turns:
 
     @property
     def has_work(self) -> bool:
-        """Whether a group or a sync is waiting for a turn."""
         return bool(self.dirty or self.writing or self.committing or self.syncs.durability.wants_sync)
 
     def kick(self) -> None:
@@ -130,7 +128,7 @@ class Turns:
         reading = self.strong_reads.begin(dirty, now)
         # The order of effects must not depend on hashing, or simulated runs would not be reproducible.
         ordered, written, committed = sorted(dirty), sorted(writing - dirty), sorted(committing - dirty)
-        # Evaluate before applying: evaluation sees what earlier turns wrote and what is in flight, but not the batch.
+        # Evaluate before applying: evaluation sees the store and the writes in flight, but not the unwritten batch.
         for group_id in ordered:
             replicas[group_id].turn(now)
         for group_id in written:

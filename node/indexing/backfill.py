@@ -17,12 +17,11 @@ from node.indexing.changes import Locate, put_of, version_of
 from wire import log_pb2
 
 STEP_ITEMS_MAX = 200
-# A step ends with the item that reaches this size, counting the larger of its bytes read and its bytes logged.
+# A step ends with the item that reaches this size. Each item counts with the larger of its bytes read and logged.
 STEP_BYTES_MAX = 256 * 1024
 
 
 def units_of(change: log_pb2.IndexChange) -> float:
-    """The write units of one new index entry."""
     return write_units(0, record_size(change.item))
 
 
@@ -34,7 +33,7 @@ def next_step(
     locate: Locate,
     units_max: float = math.inf,
 ) -> log_pb2.BackfillStep:
-    """Compute the step after `cursor`. `rows` yields the table's stored rows after that key.
+    """Compute the backfill step after the item key `cursor`. `rows` yields the table's stored rows after that key.
 
     `newest` maps a key and its stored record to the latest record, or to None if the item is deleted. The step ends
     with the item that reaches `units_max`, which must be positive.

@@ -1,4 +1,4 @@
-"""Paces the backfill of a new global index by its write capacity while its table is throttled. Pure.
+"""Limits the backfill of a new global index to the index's write capacity, if its table is throttled. Pure.
 
 Invariants: each partition takes an equal share of the capacity, without coordination. No state is kept for a backfill
 that is not paced. A waiting backfill picks up a change of capacity or of the throttling switch within CHECK_S.
@@ -48,20 +48,18 @@ def backfill_rates(catalog: pb.Catalog, settings: CapacitySettings) -> dict[int,
 
 
 class BackfillDebts:
-    """The write units that the backfills of one term have used ahead of their rates."""
+    """The write units that each backfill has used beyond its rate during this term."""
 
     def __init__(self, rate_of: Callable[[int], float | None]) -> None:
         """`rate_of` returns the units per second for an index id, or None if it is not paced."""
         self._rate_of = rate_of
-        # The debt by index id. A backfill waits while it has one.
+        # The debt by index id. A backfill waits until its debt is repaid.
         self.units: dict[int, float] = {}
         self._repaid_at: dict[int, float] = {}
         self.next_event_at = math.inf
 
     def repay(self, now: float) -> bool:
-        """Reduce the debts by the elapsed time, at the end of each turn. Returns whether a backfill may now
-        continue.
-        """
+        """Reduce each debt by its rate times the elapsed time. Return whether a backfill may now continue."""
         waiting = len(self.units)
         self.next_event_at = math.inf
         for index_id, units in list(self.units.items()):

@@ -43,7 +43,7 @@ class Effects(NamedTuple):
     local_writes: list[log_pb2.LocalWrite]
     changes: list[log_pb2.IndexChange]
     units: list[data_pb2.IndexUnits]
-    # The hidden index's id, the collection's key and its size after the write. None without local indexes.
+    # The id of the hidden index of collection sizes, the collection's key and its new size. None without local indexes.
     collection: tuple[int, bytes, int] | None
 
     @property
@@ -57,16 +57,14 @@ class Changes(NamedTuple):
     """The part of Effects that depends only on the old and new item, and is expensive to compute."""
 
     local_writes: list[log_pb2.LocalWrite]
-    # Their `target` is not set yet.
+    # `target` is not set yet in these changes.
     changes: list[log_pb2.IndexChange]
     units: list[data_pb2.IndexUnits]
-    # The hidden index's id, the collection's key and its growth in bytes. None without local indexes.
+    # Like Effects.collection, but with the growth in bytes instead of the new size.
     collection: tuple[int, bytes, int] | None
 
 
 class _Entry(NamedTuple):
-    """An item's entry in one index."""
-
     key: bytes
     projected: Item
     size: int
@@ -75,7 +73,6 @@ class _Entry(NamedTuple):
 
 
 def version_of(record: bytes | None) -> ItemVersion | None:
-    """Decode a stored record."""
     return ItemVersion(loads_any_size(record_json(record)), record_size(record), record) if record is not None else None
 
 
@@ -86,14 +83,12 @@ def collection_bytes(row: bytes | None) -> int:
 
 
 def collection_row(size: int) -> bytes:
-    """Encode an item collection size as a row of the hidden index."""
     return _COLLECTION_SIZE.pack(size)
 
 
 def changes_of_records(
     indexes: Iterable[IndexDefinition], item_key: bytes, old: bytes | None, new: bytes | None
 ) -> Changes:
-    """Decode two stored records and return their `changes_of`."""
     before = version_of(old)
     return changes_of(indexes, item_key, before, before if new is old else version_of(new))
 

@@ -1,10 +1,10 @@
 """Decides which outbox records a leader sends to which node and when, and which can be trimmed. Pure.
 
-Each target receives its records in sequence order, and normally gets the next batch only after it has responded. A few
-small records are pipelined instead: they are sent at once, together with the unacknowledged ones, so that an index read
-right after the write finds them in flight. Invariant: a batch starts at the first record that the target is not known
-to have applied, and omits none. The target therefore sees no gap and can skip what it has, even if batches are lost,
-duplicated or sent by a deposed leader.
+A target is a partition that stores index entries. Each target receives its records in sequence order, and normally gets
+the next batch only after it has responded. A few small records are pipelined instead: they are sent at once, together
+with the unacknowledged records, so that an index read right after the write finds them in flight. Invariant: a batch
+starts at the first record that the target is not known to have applied, and omits none. The target therefore sees no
+gap and can skip duplicates, even if batches are lost, duplicated or sent by a deposed leader.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class _Target:
     not_before: float = 0.0
     refusals: int = 0  # the number of consecutive rejections
     offered: Sequence[int] = ()  # the sequences that were offered for the last batch
-    # Set when the oldest record has a future timestamp: the last sequence in the outbox then, and the time.
+    # Set if the oldest record has a future timestamp: the outbox's last sequence, and the time when that was noticed.
     ahead: tuple[int, float] | None = None
 
 
@@ -117,9 +117,9 @@ class Feeder:
         return old
 
     def _future_records(self, state: _Target, waiting: deque[OutboxRecord], now: float, newest_ms: int) -> list[int]:
-        """Return due records with future timestamps, which an earlier leader's clock may have set hours ahead.
+        """Return the sendable records among those with future timestamps, which a wrong clock may have set hours ahead.
 
-        Their delay counts from when this leader first saw them.
+        The index delay of such a record counts from when this leader first saw it.
         """
         first = next(dropwhile(lambda record: record.sequence <= state.applied, waiting))
         if first.written_ms - newest_ms <= self.delay_ms:
@@ -161,7 +161,6 @@ class Feeder:
 
     # ------------------------------------------------------------------ responses
     def applied_by(self, target: int) -> int:
-        """Return the last sequence that a target has reported as applied."""
         state = self._targets.get(target)
         return state.applied if state is not None else 0
 
@@ -218,7 +217,9 @@ class Feeder:
 
 
 def _may_pipeline(state: _Target, waiting: deque[OutboxRecord]) -> bool:
-    """Whether there are new records, and so few unacknowledged ones that all of them can be sent again now."""
+    """Whether there are new records, and so few unacknowledged records that they can all be resent with the new
+    ones.
+    """
     if state.sent_at is None or waiting[-1].sequence <= state.newest:
         return False
     if state.sent_to < state.newest:

@@ -1,7 +1,7 @@
 """Holds the response to a write until its global index changes are applied, if `index_wait_ms` is set.
 
 Invariant: the write is already committed and applied, so the response is the same whether it is released because the
-changes were applied, the wait timed out or the leadership ended. The outbox limits also bound the number held.
+changes were applied, the wait timed out or the leadership ended. The outbox limits also bound the number of responses.
 """
 
 from __future__ import annotations
@@ -34,7 +34,6 @@ class HeldResponses:
 
     @property
     def next_event_at(self) -> float:
-        """The time at which the oldest held response times out, or infinity."""
         return self._held[0].until if self._held else math.inf
 
     def hold(self, index: int, outbox: Mapping[int, deque[OutboxRecord]], respond: Callable[[], None]) -> bool:

@@ -1,4 +1,4 @@
-"""Receives the feeds of other partitions: proposes each as a log entry, and responds to its sender.
+"""Receives the feeds (batches of global index changes) of other partitions, and proposes each as a log entry.
 
 Invariant: any replica may acknowledge a feed that it has already applied, because applied entries are committed. Any
 other feed is accepted only by a ready leader, which acknowledges it after its entry is committed.
@@ -31,7 +31,7 @@ class IncomingFeeds:
         # The serialized feeds that wait to be proposed or committed, by number. There is usually one per source.
         self._feeds: dict[int, bytes] = {}
         self._feed_number = 0
-        # The last sequence proposed, by source. It is removed when one of the source's entries may not have committed.
+        # The last sequence proposed, by source. A source is removed if one of its entries may not have committed.
         self._proposed: dict[int, int] = {}
 
     def __bool__(self) -> bool:
@@ -41,15 +41,14 @@ class IncomingFeeds:
     def arrived(self, sender: str, message: PartitionMessage, is_splitting: bool) -> None:
         """Handle a FEED from a partition's leader. The caller must schedule a turn.
 
-        A new feed is rejected while a Split entry is in flight (`is_splitting`), because the range may be about to
-        shrink.
+        A new feed is rejected while a Split entry is in flight (`is_splitting`), as the hash range may soon shrink.
         """
         feed = log_pb2.IndexFeed.FromString(message.body)
         source, lineage = feed.source, self._state.lineage
         if feed.index_changes[-1].sequence <= self._state.feed_position(source):
             self._respond(sender, source, accepted=True)
         elif lineage.splits and any(lineage.has_moved(change.key) for change in feed.index_changes):
-            # Reject the whole feed. Acknowledging a position beyond a skipped change would make the source drop it.
+            # Reject the whole feed. If a later position were acknowledged, the source would drop the skipped change.
             moved = PartitionMessage(PartitionKind.FEED_MOVED, 0, partition=self._state.group_id, body=lineage.moved)
             self._cluster.send(sender, source, moved)
         elif self._group.is_ready_leader and not is_splitting:

@@ -9,7 +9,7 @@ from __future__ import annotations
 # At this backlog, writes with large index changes are rejected. Otherwise they would arrive faster than the disks can
 # store their copies, until no write to any table commits in time.
 LARGE_BACKLOG_BYTES = 4 * 1024 * 1024
-# A longer backlog is due to `trizone index delay` or to a target without a leader, so the disks were idle.
+# A longer backlog is caused by `trizone index delay` or by a target without a leader, not by busy disks.
 COOLDOWN_S_MAX = 1.0
 
 

@@ -39,7 +39,7 @@ class ClusterView(Protocol):
     """How a partition looks up the other partitions and sends messages to them."""
 
     def locate(self, hash16: bytes) -> int:
-        """Return the founding partition of a hash, to which index changes are addressed. Raises CatalogUnknown."""
+        """Return the partition that owned a hash before any split. Index changes go there. Raises CatalogUnknown."""
         ...
 
     def owner_of(self, hash16: bytes) -> int:
@@ -158,7 +158,7 @@ class CatalogCluster:
         return self._ring.locate(hash16)
 
     def replicas_of(self, partition: int) -> tuple[str, ...]:
-        """Return the nodes that host a partition, followed by those that are joining it, which may already lead it."""
+        """Return the nodes that host a partition, then the nodes that are joining it, one of which may already lead."""
         self._refresh()
         # A child that is not in this catalog yet starts on the nodes of its unknown parent, so try all nodes.
         return self._replicas.get(partition) or tuple(sorted({one for ids in self._replicas.values() for one in ids}))

@@ -2,7 +2,7 @@
 
 Invariants: the bytes that a partition holds, and the bytes that it has in flight, are limited. A proposed write counts
 with its size in the log, which is many times its request size if it changes many indexes. A write that is rejected here
-has had no effect. A stalled log accepts few bytes, because the outcome of the writes in it may become unknown.
+has had no effect. While commits are slow, few bytes are proposed, because those writes may end with an unknown outcome.
 """
 
 from __future__ import annotations
@@ -17,14 +17,15 @@ from wire import data_pb2
 from wire.operation_kinds import URGENT
 
 # Writes wait once this many bytes are proposed but not committed, because links drop what they cannot queue and
-# heartbeats wait behind the entries. The last entry may exceed the limit. Large writes count all entries against it,
-# small writes only their own.
+# heartbeats wait behind the entries. The last entry may exceed the limit. For large writes, all entries count towards
+# the limit. For small writes, only the entries of small writes count.
 PROPOSED_BYTES_MAX = 2 * 1024 * 1024
-# The lower limit applies while the oldest entry has been uncommitted for SLOW_COMMIT_S. The disks or followers cannot
-# keep up, so further writes would commit only after their clients have timed out.
+# SLOW_PROPOSED_BYTES_MAX applies instead while the oldest entry has been uncommitted for SLOW_COMMIT_S. The disks or
+# followers cannot keep up, so further writes would commit only after their clients have timed out.
 SLOW_COMMIT_S: Final = 0.25
 SLOW_PROPOSED_BYTES_MAX: Final = 256 * 1024
-# Limit on the uncommitted large writes of all partitions that a node leads. They share its disk with small writes.
+# The limit on uncommitted large writes across all partitions that a node leads, so that small writes still get disk
+# time.
 NODE_LARGE_BYTES_MAX: Final = 4 * 1024 * 1024
 # A write that has been queued for longer than this is rejected as OVERLOADED.
 WAIT_S_MAX = 0.5
@@ -38,7 +39,7 @@ QueuedOperation = tuple[RouterSession, data_pb2.Operation, int]
 
 
 class WriteGroup:
-    """Writes that have been queued since the same time."""
+    """Writes that were queued in the same turn, at the time `since`."""
 
     __slots__ = ("is_large", "is_urgent", "since", "writes")
 
@@ -63,8 +64,6 @@ class NodeWrites(MemoryBudget):
 
 
 class _Lane:
-    """A FIFO queue of either small or large writes."""
-
     __slots__ = ("is_large", "new", "old")
 
     def __init__(self, *, is_large: bool) -> None:
@@ -95,8 +94,8 @@ class WriteQueue:
     """The writes of a partition that wait to be evaluated, and the accounting for the writes in flight.
 
     Large writes have their own lane, so that small writes do not wait until the log can take megabytes. A retry has the
-    size of the original write, so it stays behind it in the same lane. Operations that end transactions release locks,
-    so they are always accepted and go ahead of both lanes.
+    size of the original write, so it cannot overtake the original in another lane. Operations that end transactions
+    release locks, so they are always accepted and go ahead of both lanes.
     """
 
     def __init__(self, operations_max: int, node: NodeWrites) -> None:
@@ -106,7 +105,8 @@ class WriteQueue:
         self._small = _Lane(is_large=False)
         self._large = _Lane(is_large=True)
         self._urgent: list[QueuedOperation] = []
-        # A deferred write (node.leader.evaluator). The queue is paused until it can be evaluated, and it goes first.
+        # A write whose evaluation was deferred (node.leader.evaluator). The queue pauses for it, and it then goes
+        # first.
         self._deferred: WriteGroup | None = None
         self._is_paused = False
         # The number of writes in the four queues above. It is cached because every turn of every replica checks it.
@@ -118,7 +118,7 @@ class WriteQueue:
         self._small_entry_bytes = self._large_entry_bytes = 0
         # Whether the oldest uncommitted entry is older than SLOW_COMMIT_S.
         self.is_slow = False
-        # The number of entries proposed since the process started, committed or not.
+        # The number of entries proposed since the replica was opened, committed or not.
         self.entries_total = 0
 
     def __bool__(self) -> bool:
@@ -126,7 +126,6 @@ class WriteQueue:
 
     @property
     def has_ready_writes(self) -> bool:
-        """Whether a queued write can be evaluated now."""
         return (
             self._waiting > 0
             and not self._is_paused
@@ -185,7 +184,7 @@ class WriteQueue:
         self._counted_bytes = self.held_bytes
 
     def proposed(self, size: int, held_bytes: int, *, is_large: bool) -> None:
-        """Account for an entry of `size` bytes and for `held_bytes` more. Both are negative when the entry ends."""
+        """Add an entry of `size` bytes to the bytes in flight, and add `held_bytes`. Pass negatives when it ends."""
         if is_large:
             self._large_entry_bytes += size
             self._node.large_entry_bytes += size
@@ -245,7 +244,6 @@ class WriteQueue:
         self._is_paused = False
 
     def clear(self) -> list[QueuedOperation]:
-        """Remove and return all queued writes."""
         writes = self._urgent + self._small.clear() + self._large.clear()
         if self._deferred is not None:
             writes = self._deferred.writes + writes

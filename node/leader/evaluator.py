@@ -1,9 +1,9 @@
 """Keeps expensive writes from blocking the event loop, where they would delay heartbeats and cause elections.
 
-Handlers use it for all work whose cost depends on client data: expressions and index changes. Cheap work runs inline.
-Otherwise it raises Deferred, and the partition evaluates nothing else until the operation is retried. That happens in
-the next turn if only this turn's budget ran out, or else when a thread has done the work. Results are cached between
-attempts, so each attempt gets further.
+Handlers use the Evaluator for all work whose cost depends on client data: expressions and index changes. Cheap work
+runs inline. Other work raises Deferred, and the partition evaluates nothing else until the operation is retried. The
+retry comes in the next turn if only this turn's budget ran out, or else when a thread has done the work. Results are
+cached between attempts, so each attempt gets further.
 
 Invariant: the thread runs only pure functions, and a result is used only for the inputs that it was computed from.
 """
@@ -21,7 +21,7 @@ from node.evaluation.writes import Decision, decide_write
 from node.indexing.changes import Changes, changes_of_records
 from wire import data_pb2
 
-# Inputs up to this size run inline without a cost estimate. Even a transaction with 100 of them is fast.
+# Inputs up to this size run inline without a cost estimate. Even a transaction with 100 such inputs is fast.
 _TRIVIAL_BYTES_MAX: Final = 512
 
 T = TypeVar("T")
@@ -95,9 +95,7 @@ class Evaluator:
         return result
 
     def start(self) -> None:
-        """After Deferred, start the pending work in a thread, or resume at once if it only needs a new turn's
-        budget.
-        """
+        """After Deferred, start the pending work in a thread, or resume at once if a new turn's budget suffices."""
         deferred, self._deferred = self._deferred, None
         if deferred is None:
             self._resume()

@@ -81,7 +81,7 @@ def handle_item_write(
     else:
         mutation = proposal.mutations.add(table_id=table_id, key=item_key, item=item, request_id=request_id)
         proposal.size += len(item)
-    # A response is stored for retries only if the write has a request id to find it by.
+    # A response is stored for retries only if the write has a request id under which a retry can look it up.
     if decision is not None and operation.flags & RESPONSE_FLAGS and len(request_id) == REQUEST_ID_BYTES:
         decision.fill(proposal.entry.answers.add(place=len(proposal.writers)).answer)
         proposal.size += len(decision.returned)
@@ -101,15 +101,15 @@ def _finish_without_write(
     operation: data_pb2.Operation,
     decision: Decision,
 ) -> None:
-    """Add the response for a write that changes nothing to the proposal.
+    """Add to the proposal the response for a write that changes nothing.
 
-    A final result for a client's retry is logged, as a write of the unchanged item. Another router may still hold an
-    earlier attempt, which must get the same response from this leader or any later one.
+    If the write is a client's retry and its result is final, it is logged as a write of the unchanged item. Another
+    router may still hold an earlier attempt, which must get the same response from this leader or any later leader.
     """
     if operation.owner != data_pb2.CLIENT_AGAIN or decision.status not in FINAL_STATUSES:
         proposal.readers.append((session, operation.id, decision))
         return
-    # This is not added to the pending values, because a merge would mistake it for a local write that beats its row.
+    # Keep this write out of the pending values, or a merge would take it for a local write that beats the remote row.
     proposal.add_unchanged_write(
         operation, pending.newest(keyspace.item_key(operation.table_id, operation.key)), decision
     )
@@ -121,7 +121,7 @@ def handle_rows(
 ) -> None:
     """Handle WRITE_ROWS: log the unconditional puts and deletes of a batch as one mutation.
 
-    If the table has indexes, or a transaction locks or watches an item, TABLE_INDEXED asks for one write per item.
+    If the table has indexes or an item is locked or watched, respond TABLE_INDEXED, and the router writes item by item.
     """
     if operation.table_id in context.state.history.closed_tables:
         proposal.readers.append((session, operation.id, Decision(data_pb2.UNAVAILABLE)))
@@ -135,7 +135,9 @@ def handle_rows(
 
 
 def _charge_old_images(context: WriteContext, proposal: Proposal, table_id: int, keys: Iterable[bytes]) -> None:
-    """Count the old items that a stream will record, or kilobytes of deletes could make a write batch of gigabytes."""
+    """Add the old images that a stream will record to the proposal's size. Small deletes can yield gigabytes of
+    them.
+    """
     if context.state.history.reads_old_items(table_id):
         proposal.size += sum([len(context.pending.newest(key) or b"") for key in keys])
 
@@ -153,7 +155,7 @@ def _keys_of(operation: data_pb2.Operation) -> Iterator[bytes]:
 def handle_load(
     context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
-    """Handle a write of a restore or import. Rejected once the load is over, since a deposed worker may be late."""
+    """Handle a write of a restore or import. Reject it once the load is over, because a deposed worker may be late."""
     if context.cluster.is_loading(operation.table_id):
         kind = operation.kind
         operation.kind = data_pb2.WRITE_ROWS if kind == data_pb2.LOAD_ROWS else data_pb2.PUT

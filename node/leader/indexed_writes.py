@@ -1,7 +1,7 @@
 """Evaluates a write to a table that has indexes, and computes its effects on them.
 
-Invariants: the indexes are those that this partition's log has started, never those in the catalog, so a leader with a
-stale catalog misses none. Any rejection happens before the write is added to the log entry.
+Invariants: the set of indexes comes from this partition's log, never from the catalog, so a leader with a stale catalog
+misses no index. Any rejection happens before the write is added to the log entry.
 """
 
 from __future__ import annotations
@@ -45,9 +45,8 @@ def evaluate_indexed(
 ) -> tuple[Decision, Effects | None]:
     """Evaluate a write against the item's record `old`. The effects are None unless the write changes the item.
 
-    `is_overloaded` means that the outbox is full, and rejects all writes to tables with global indexes. `is_behind`
-    rejects only those with large index changes. `locate` and `owner_of` come from ClusterView, and differ only after a
-    split.
+    If `is_overloaded` (the outbox is full), every write to a table with global indexes is rejected. If `is_behind`,
+    only writes with large index changes are. `locate` and `owner_of` are ClusterView's, and differ only after a split.
     """
     if is_overloaded or is_behind:
         copies = sum(index.kind is IndexKind.GLOBAL for index in indexes)
@@ -87,7 +86,7 @@ def evaluate_indexed(
 def _throttled_indexes(
     operation: data_pb2.Operation, effects: Effects, locate: Locate
 ) -> tuple[data_pb2.IndexUnits, ...]:
-    """Return the write's units in those global indexes that the router has reported as out of write capacity."""
+    """Return the write's units for each global index that the router has reported as out of write capacity."""
     return tuple(
         taken
         for index in operation.exhausted_indexes

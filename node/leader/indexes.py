@@ -30,7 +30,7 @@ log = get_logger()
 # When a partition's outbox reaches either limit, writes to tables with global indexes are rejected, just as DynamoDB
 # throttles a table whose index cannot keep up.
 OUTBOX_RECORDS_MAX = 100_000
-# Records of large items would fill the disk long before they reach the limit on their number.
+# Records of large items would fill the disk long before there are OUTBOX_RECORDS_MAX of them.
 OUTBOX_BYTES_MAX = 256 * 1024 * 1024
 # Backfills pause at these lower limits, which leaves the rest of the outbox for client writes.
 BACKFILL_OUTBOX_RECORDS_MAX = 5_000
@@ -38,7 +38,7 @@ BACKFILL_OUTBOX_BYTES_MAX = 32 * 1024 * 1024
 # The backoff after a failed backfill step. It doubles with each consecutive failure.
 STEP_RETRY_MIN_S, STEP_RETRY_MAX_S = 0.5, 60.0
 
-# The interval between a new partition's delivery queries to its parent. It doubles each time.
+# The backoff with which a new child asks its parent whether the parent's outbox is delivered. It doubles each time.
 ASK_PARENT_MIN_S, ASK_PARENT_MAX_S = 0.02, 0.32
 
 # Queues an entry for the partition's next turn.
@@ -73,7 +73,7 @@ class IndexLeader:
         self._gates: dict[int, int] = {}
         # The number of consecutive failed steps, by index id.
         self._failures: dict[int, int] = {}
-        # By index id, when its next step may be tried. Infinite until the end of the turn that postponed it.
+        # By index id, when the next backfill step may be tried. Infinite until `_retry_steps` computes the backoff.
         self._retry_at: dict[int, float] = {}
         self._debts = BackfillDebts(cluster.backfill_rate)
         # When a new partition next queries its parent for permission to send its own outbox.
@@ -89,7 +89,6 @@ class IndexLeader:
 
     @property
     def next_event_at(self) -> float:
-        """The time at which the next timer expires, or infinity."""
         feeder_at = self._feeder.next_event_at if self._feeder is not None else math.inf
         at = min(feeder_at, self._debts.next_event_at, self._ask_parent_at)
         return min([at, *self._retry_at.values()]) if self._retry_at else at
@@ -103,7 +102,7 @@ class IndexLeader:
             self._feeder.trim_soon()
 
     def close(self) -> None:
-        """Remove this outbox from the node's backlog when the term ends. The next leader delivers it."""
+        """Remove this outbox from the node's backlog when the term ends. The next leader delivers the outbox."""
         self._pace.forget(self._counted_bytes)
 
     # ------------------------------------------------------------------ sending the outbox
@@ -116,7 +115,7 @@ class IndexLeader:
         if self._debts.units and self._debts.repay(now):
             may_step = True
         if self._state.lineage.waits_for_parent:
-            # An older change of an item, still in the parent's outbox, would overwrite a newer one from here.
+            # Send nothing yet: an older change still in the parent's outbox would overwrite a newer one from here.
             if now >= self._ask_parent_at:
                 self._ask_parent(now)
             return may_step
@@ -196,7 +195,6 @@ class IndexLeader:
 
     # ------------------------------------------------------------------ backfill
     def wants_step(self) -> bool:
-        """Whether a backfill step can be proposed now."""
         return bool(self._state.unfinished_backfills) and self._next_to_fill() is not None
 
     def _next_to_fill(self) -> int | None:
@@ -206,7 +204,7 @@ class IndexLeader:
         if state.outbox_count >= BACKFILL_OUTBOX_RECORDS_MAX or state.outbox_bytes >= BACKFILL_OUTBOX_BYTES_MAX:
             return None
         for index_id in sorted(self._state.unfinished_backfills):
-            # Writes evaluated before the index began carry no change for it, so the scan waits until they are applied.
+            # Writes evaluated before the index began carry no index change, so the scan waits until they are applied.
             gate = self._gates.setdefault(index_id, self._group.journal.last_index)
             if (
                 self._group.applied_index >= gate
@@ -261,7 +259,7 @@ class IndexLeader:
         )
 
     def _retry_steps(self, now: float) -> bool:
-        """Schedule the postponed steps, and release one whose backoff is over. Returns whether one was released."""
+        """Set the retry time of newly postponed steps, and release one step whose backoff is over. True if one was."""
         for index_id, at in list(self._retry_at.items()):
             if at == math.inf:
                 doubled = STEP_RETRY_MIN_S * 2 ** min(self._failures.get(index_id, 1) - 1, 16)

@@ -1,4 +1,4 @@
-"""Handlers for strong global tables: they run the acceptors of a journal, and evaluate writes for its proposers.
+"""Handlers for strongly consistent global tables: they run a journal's acceptors and evaluate its proposers' writes.
 
 Invariant: an acceptor's response is sent only after everything that it read or changed is committed.
 """

@@ -1,16 +1,14 @@
 """The state of a partition's leader for one term.
 
-node.hosting.replica creates it when the replica is ready to lead, and closes it once, when the replica steps down. In
-each turn it evaluates the queued writes and proposes them, usually as one log entry. Invariants:
-
+node.hosting.replica creates a Leadership when the replica is ready to lead, and closes it when the replica steps down.
+In each turn the Leadership evaluates the queued writes and proposes them, usually as one log entry. Invariants:
 - State that a later term must not inherit is kept here, and is discarded when the term ends.
 - A write is acknowledged only after it is committed and applied.
-- A response that only reads, such as a failed condition, is sent only after every write that it saw is committed, and a
-  lease or a quorum has confirmed this leader since the request arrived. It waits for a later entry or a read barrier.
-  Stored responses and redirects need neither, nor does the first round of a multi-partition read, which its second
-  round validates.
-- A retry is never proposed if the original write is applied or in flight, or if its request id may have been forgotten.
-  Every write with a client's request id is checked in this way, because its first attempt may arrive last.
+- A read-only response, such as a failed condition, waits for a later entry or a read barrier. It is sent only after
+  every write that it saw is committed, and a lease or a quorum has confirmed this leader since the request arrived.
+  Stored responses, redirects and the first round of a multi-partition read (which the second validates) do not wait.
+- A retry is never proposed if the original write is applied or in flight, or if its request id may have been evicted.
+  Every write with a client's request id is treated as a retry, because the first attempt may arrive last.
 """
 
 from __future__ import annotations
@@ -50,7 +48,7 @@ log = get_logger()
 
 # An entry exceeds this size by at most one operation, so that an append fits into a frame.
 PROPOSAL_BYTES_MAX: Final = 1024 * 1024
-# A write of this age is rejected if it would be deferred again. Its router has timed out (timeouts.operation_ms, 3 s by
+# A write older than this is rejected rather than deferred. Its router has timed out (timeouts.operation_ms, 3 s by
 # default), and the partition's other writes are waiting behind it.
 EVALUATION_S_MAX: Final = 3.0
 
@@ -136,7 +134,7 @@ class Leadership:
         )
 
     def close(self) -> None:
-        """Release the term's resources. All proposals must have ended, and their waiters have been notified."""
+        """Release the term's resources. Call it only after all proposals have ended."""
         assert not self.proposals.in_flight
         self.indexing.close()
         self._evaluator.close()
@@ -154,7 +152,7 @@ class Leadership:
         return True
 
     def is_settled(self, key: bytes) -> bool:
-        """Whether an item has neither a lock nor a write in flight, such as one from a transaction that just ended."""
+        """Whether an item has neither a lock nor a write in flight. A just-committed transaction leaves such writes."""
         return key not in self.pending.in_flight and not self._context.transactions.locks.has_holder(key)
 
     def is_watch_committed(self, read_id: bytes) -> bool:
@@ -162,7 +160,9 @@ class Leadership:
         return self.pending.in_flight.keys().isdisjoint(self._context.transactions.locks.watched_by(read_id))
 
     def respond_to_watch(self, session: RouterSession, operation: data_pb2.Operation) -> None:
-        """Serve a read's second round. Leadership must be confirmed, and the watched writes already committed."""
+        """Serve a read's second round. Requires that leadership is confirmed and no watched key has a write in
+        flight.
+        """
         is_unchanged = self._context.transactions.locks.end_watch(operation.key, operation.issued_at)
         session.respond(operation.id, data_pb2.OK if is_unchanged else data_pb2.TRANSACTION_CONFLICT)
 
@@ -170,8 +170,7 @@ class Leadership:
         """Propose this node's `own` entries, then evaluate and propose as many queued writes as the limits allow."""
         proposal = Proposal(self._hybrid_clock.next())
         if self._context.cluster.is_encrypting and not self._state.encryption.is_started:
-            # This leader may have been deposed and missed the entry that started encryption, so the entry must call for
-            # it.
+            # This leader may have been deposed and missed the entry that started encryption, so start it here too.
             proposal.entry.version = ENCRYPTION_ENTRY_VERSION
         proposal = self._add_own(proposal, own, now)
         writes = self._writes
@@ -274,9 +273,7 @@ class Leadership:
     def _handle_without_evaluation(
         self, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
     ) -> bool:
-        """Handle a write that is meant for another term or may be a duplicate. Returns False if it must be
-        evaluated.
-        """
+        """Handle a write that is meant for another term or may be a duplicate. Return False if it needs evaluation."""
         if operation.kind == data_pb2.CATALOG_COMMAND:
             return False
         if operation.term and operation.term != self._term:
@@ -286,9 +283,9 @@ class Leadership:
         return bool(operation.is_repeat or operation.owner) and self._handle_retry(proposal, session, operation)
 
     def _handle_retry(self, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> bool:
-        """Handle a write that may be a duplicate. Returns False if it must be evaluated as a new write.
+        """Handle a write that may be a duplicate. Return False if it must be evaluated as a new write.
 
-        Otherwise it gets the stored response, joins the attempt in flight, is FORGOTTEN, or is sent to the parent.
+        Otherwise the write gets the stored response, joins the attempt in flight, or gets FORGOTTEN or ASK_PARENT.
         """
         request_id = operation.request_id
         answer = self._state.stored_response(request_id)

@@ -32,7 +32,7 @@ class Locks:
     __slots__ = ("_watches", "guards")
 
     def __init__(self) -> None:
-        # Other modules may only test for a key. A guarded key can be locked or merely watched (`announce_write`).
+        # A key is present if it is locked or watched. Other modules only test for presence, then call `announce_write`.
         self.guards: dict[bytes, _Guard] = {}
         # By read id: the hybrid time at which the watch began, and its keys. The list is empty once a key has changed.
         self._watches: dict[bytes, tuple[int, list[bytes]]] = {}
@@ -49,7 +49,7 @@ class Locks:
         return bool(guard.holder)
 
     def has_holder(self, key: bytes) -> bool:
-        """Whether a transaction has locked the key. Watches on the key stay valid."""
+        """Whether a transaction has locked the key. Unlike `announce_write`, this invalidates no watch."""
         guard = self.guards.get(key)
         return guard is not None and bool(guard.holder)
 
@@ -64,7 +64,7 @@ class Locks:
             self._drop_if_free(key, holder=b"")
 
     def watch(self, read_id: bytes, keys: list[bytes], time: int) -> int:
-        """Watch keys for changes, unless this read already has a watch. Returns the hybrid time at which it began."""
+        """Watch keys for changes, unless this read already has a watch. Return the hybrid time when the watch began."""
         watches = self._watches
         while watches:
             oldest = next(iter(watches))

@@ -19,7 +19,8 @@ from node.storage import keyspace
 from wire import data_pb2
 from wire.versions import encode_version, newest_time, time_of
 
-# Rows beyond this size wait for the next attempt. With indexes and old images, a few deletes can produce megabytes.
+# Once a merge reaches this size, its other rows wait for the next attempt. With indexes and old images, a few deletes
+# can produce megabytes.
 MERGE_BYTES_MAX: Final = 1024 * 1024
 
 
@@ -51,8 +52,9 @@ class _Winners:
             return
         in_flight = context.pending.in_flight
         if item_key in in_flight:
-            # A local write gets its version at apply, with a time of at least `time_min`, so an older row loses. This
-            # merge advances the clock before the next attempt, so a constantly written item cannot stall the sender.
+            # The local write in flight gets its version when it is applied, with a time of at least `time_min`. An
+            # older row therefore loses, and a newer row has to wait. This merge advances the clock before the next
+            # attempt, so a constantly written item cannot stall the sender.
             time_min = max(in_flight[item_key][1].hybrid_time, self._outbox.last_position + 1)
             if version_key in in_flight or time_of(version) >= time_min:
                 self.is_complete = False
@@ -71,8 +73,7 @@ class _Winners:
 
     def _beats_known(self, item_key: bytes, version_key: bytes, version: bytes) -> bool:
         if version < self._first_unknown:
-            # The row is within the horizon, so it was merged before. The version that replaced it may have been
-            # deleted.
+            # The row is older than the outbox's horizon, so it was already merged. Its stored version may be gone.
             return False
         pending = self._context.pending
         if known := self.newest.get(version_key) or pending.newest(version_key):

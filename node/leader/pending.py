@@ -18,8 +18,7 @@ class PendingValues:
 
     def __init__(self, stored: Callable[[bytes], bytes | None]) -> None:
         self._stored = stored
-        # By logical key: the evaluated but unapplied value (None or empty for a delete), and the last entry to write
-        # it.
+        # By logical key: the unapplied value (None or empty for a delete), and the last entry that writes the key.
         self.in_flight: dict[bytes, tuple[bytes | None, Proposal]] = {}
 
     def newest(self, key: bytes) -> bytes | None:
@@ -51,7 +50,6 @@ class Draft:
         self._sizes: dict[bytes, bytes | None] = {}
 
     def newest(self, key: bytes) -> bytes | None:
-        """Return the value at a logical key, including the size changes in this draft."""
         return self._sizes[key] if key in self._sizes else self._pending.newest(key)
 
     def collection_bytes(self, index_id: int, key: bytes) -> int:

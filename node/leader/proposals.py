@@ -1,7 +1,7 @@
 """The log entries that a leader has in flight, and the requests that wait for each of them.
 
-Invariants: `Proposal.writers[i]` belongs to the entry's mutation `i`. Every waiting request gets exactly one response,
-after the entry has ended, which means that it was applied or that this leader gave up on it.
+An entry has ended once it is applied or this leader has given up on it. Invariants: `Proposal.writers[i]` belongs to
+the entry's mutation `i`. Every waiting request gets exactly one response, after its entry has ended.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ class Proposal:
         self.writers: list[tuple[RouterSession, int, Decision | None]] = []
         # Retries that wait for a write in this entry: its position in `writers`, the session and the operation id.
         self.joined: list[tuple[int, RouterSession, int]] = []
-        # Responses that store nothing. Committing this entry confirms the state that they saw.
+        # Read-only responses. Committing this entry confirms the state from which they were computed.
         self.readers: list[tuple[RouterSession, int, Decision]] = []
         self.catalog_waiters: list[tuple[RouterSession, int]] = []
         # Callbacks for the parts of the entry that originate on this node.
@@ -73,7 +73,8 @@ class Proposal:
         # Mutation positions by request id, built on demand.
         self._positions: dict[bytes, int] = {}
         self._indexed_count = 0
-        # None while the entry is being built. Then the serialized entry, and empty once `position_of` has parsed it.
+        # None while the entry is being built, the serialized entry after `seal`, and empty once `position_of` parsed
+        # it.
         self._sealed: bytes | None = None
 
     @property
@@ -88,9 +89,9 @@ class Proposal:
     def add_rows(
         self, session: RouterSession, operation: data_pb2.Operation, decision: Decision | None = None
     ) -> Iterator[tuple[bytes, tuple[bytes, Proposal]]]:
-        """Add unconditional puts and deletes, and return their entries for the pending values, by logical key.
+        """Add unconditional puts and deletes, and return (logical key, pending value) pairs for them.
 
-        They form one mutation, because they share one request id and one response.
+        The rows form one mutation, because they share one request id and one response.
         """
         rows = data_pb2.Rows.FromString(operation.item)
         self.mutations.add(table_id=operation.table_id, request_id=operation.request_id, rows=rows)
@@ -128,7 +129,7 @@ class Proposal:
         entry = self.entry
         entry.is_plain = not (self.holds_own or entry.answers)
         payload = self._sealed = entry.SerializeToString()
-        # Free the message now, so that the next partition in this turn reuses its memory while it is in the CPU cache.
+        # Free the message now, so that the next partition in this turn reuses memory that is still in the CPU cache.
         del self.entry, self.mutations
         return payload
 
@@ -161,7 +162,7 @@ class Proposal:
             session.respond_to_write(operation_id, decision)
         if self.catalog_waiters:
             assert isinstance(result, list)
-            # The commands of background tasks come first in the entry, followed by those of the routers, in order.
+            # Background tasks' commands come first in the entry, so the last results belong to the routers' commands.
             answers = result[len(result) - len(self.catalog_waiters) :]
             for (session, operation_id), answer in zip(self.catalog_waiters, answers, strict=True):
                 session.respond(operation_id, OK, answer.SerializeToString())
@@ -171,7 +172,7 @@ class Proposal:
         if isinstance(result, SkippedMutations) and place in result.gone:
             session.respond(operation_id, data_pb2.TABLE_GONE)
         elif isinstance(result, SkippedMutations) and place in result.repeated:
-            # Apply skipped this duplicate. The router's next retry gets the stored response of the original write.
+            # The state machine skipped this duplicate. The router's next retry gets the original's stored response.
             session.refuse(operation_id, data_pb2.UNKNOWN)
         elif decision is None:
             session.respond(operation_id, OK)
@@ -242,12 +243,10 @@ class Proposals:
             proposal.respond_not_committed(self._group.leader_id)
 
     def confirm(self, readers: list[tuple[RouterSession, int, Decision]]) -> None:
-        """Send read-only responses once leadership is confirmed and every write that they may have seen is
-        committed.
-        """
+        """Respond to `readers` once leadership is confirmed and every write that they may have seen is committed."""
         group, in_flight, writes = self._group, self.in_flight, self._writes
-        # The last write that they may have seen. The log's last index would not do, because the log may end with
-        # membership entries, which have no Proposal to wait for.
+        # The index of the last write that the readers may have seen. The log's last index is unsuitable, because the
+        # log may end with membership entries, which have no Proposal to wait for.
         needed_index = in_flight[-1].index if in_flight else 0
 
         def confirmed(index: int | None) -> None:
@@ -256,7 +255,7 @@ class Proposals:
                 for session, operation_id, _ in readers:
                     session.refuse(operation_id, data_pb2.NOT_LEADER, group.leader_id)
             elif group.applied_index < needed_index and in_flight:
-                # They may have seen a write that is still in flight, so they are valid only if it commits.
+                # The readers may have seen a write that is still in flight, so their responses wait for its commit.
                 waiting = next(proposal for proposal in in_flight if proposal.index >= needed_index)
                 waiting.readers += readers
             else:

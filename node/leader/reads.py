@@ -1,8 +1,8 @@
-"""Serves strongly consistent reads, and runs the short turns of partitions that have received nothing else.
+"""Serves strongly consistent reads, without a full turn if the partition has no other work.
 
 A strong read needs only a lease or a quorum's confirmation, not a Raft step or a write batch. All groups share the
 confirmation rounds (replication.batching.read_rounds). Invariant: a round starts after the reads that it confirms have
-arrived, and the state that they need was written to the store in an earlier turn.
+arrived, and the state that those reads need was written to the store in an earlier turn.
 """
 
 from __future__ import annotations
@@ -87,8 +87,8 @@ class StrongReads:
     def begin(self, dirty: set[int], now: float) -> list[int]:
         """Start the reads of the partitions that get no full turn, and return those partitions.
 
-        `dirty` holds the partitions that get a full turn. A partition that cannot serve reads now is added to it, and
-        its turn then rejects the reads or keeps them waiting.
+        `dirty` holds the partitions that get a full turn. A partition that cannot serve reads now is added to `dirty`,
+        and the full turn then rejects the reads or keeps them waiting.
         """
         if not self.waiting:
             return []

@@ -1,8 +1,7 @@
-"""The leader's part in a stream that a worker ships elsewhere: it reports the closed time, and logs the worker's
-progress.
+"""The leader's side of a stream that a worker ships to the archive or another region (a recording).
 
-Invariant: no future change has a time at or before the closed time. Later entries get later timestamps, and the commit
-time of a transaction is later than each of its votes.
+The leader reports the stream's closed time and logs the worker's progress. Invariant: no future change has a time at or
+before the closed time, because later entries get later timestamps and a transaction commits later than its votes.
 """
 
 from __future__ import annotations

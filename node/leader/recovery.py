@@ -25,7 +25,7 @@ from wire.partition_messages import PartitionKind, PartitionMessage
 
 log = get_logger()
 
-# How long items may stay locked before recovery starts. All partitions but a transaction's first wait a little longer.
+# How long items may stay locked before recovery starts in a transaction's first partition. Others add OTHERS_WAIT_S.
 OPEN_S_MAX: Final = 0.5
 OTHERS_WAIT_S: Final = 0.2
 # How long a committed transaction may wait for the confirmation that all of its partitions have applied it.
@@ -54,8 +54,6 @@ class _Request:
 
 
 class _Attempt:
-    """The recovery of one transaction."""
-
     __slots__ = ("partitions", "step", "time", "transaction_id", "votes", "waiting")
 
     def __init__(self, transaction_id: bytes, partitions: tuple[int, ...]) -> None:
@@ -68,12 +66,10 @@ class _Attempt:
         self.waiting: dict[int, _Request] = {}
 
     def begin(self, step: _Step) -> None:
-        """Start `step` with a new request for each partition."""
         self.step = step
         self.waiting = {partition: _Request("") for partition in self.partitions}
 
     def operation(self, operation_id: int, partition: int) -> data_pb2.Operation:
-        """Build the current step's request for one partition."""
         operation = data_pb2.Operation(
             id=operation_id, partition=partition, kind=data_pb2.OperationKind.Name(self.step)
         )
@@ -126,15 +122,15 @@ class TransactionRecovery:
         self._ids = count(1)
         # A heap of (time, transaction id): when to inspect each transaction next.
         self._due: list[tuple[float, bytes]] = []
-        # Committed transactions that are recovered at their next inspection, unless confirmed before. Their age is not
-        # used for this, because they would look recent for hours after the wall clock is set back.
+        # Committed transactions that the next inspection recovers, unless all partitions confirm them first. Their age
+        # cannot decide this, because they would look recent for hours after the wall clock is set back.
         self._unconfirmed: set[bytes] = set()
         self._attempts: dict[bytes, _Attempt] = {}
         # The transaction id, step and partition of each request that was sent, by operation id.
         self._sent: dict[int, tuple[bytes, _Step, int]] = {}
         self._inherited = list(state.transactions.unfinished)
         transactions.opened = []
-        # The yes votes of each turn, with the time at which they are OPEN_S_MAX old. Nearly all have ended by then.
+        # Per turn: when its yes votes become OPEN_S_MAX old, and their transaction ids. Most end before that time.
         self._recent_votes: deque[tuple[float, list[bytes]]] = deque()
 
     @property
@@ -201,7 +197,7 @@ class TransactionRecovery:
         attempt = _Attempt(transaction_id, tuple(vote.partitions))
         if not row.is_applied:
             if transaction_id not in self._transactions.open:
-                heappush(self._due, (now + UNCONFIRMED_S_MAX, transaction_id))  # its end is in flight
+                heappush(self._due, (now + UNCONFIRMED_S_MAX, transaction_id))  # its commit or abort is in flight
                 return
             attempt.begin(_Step.VOTE)
         elif not is_unconfirmed:
@@ -242,8 +238,8 @@ class TransactionRecovery:
     def handle_result(self, message: PartitionMessage, now: float) -> None:
         """Handle a partition's RESULT for a recovery request, and start the next step when this one is complete."""
         if message.term != self._group.term:
-            # This responds to an earlier term, which used the same operation ids. Accepting it could attribute the vote
-            # on one transaction to another.
+            # This is a response to an earlier term, which used the same operation ids. Accepting it could attribute one
+            # transaction's vote to another transaction.
             return
         transaction_id, step, partition = self._sent.pop(message.sequence, (b"", _Step.VOTE, 0))
         attempt = self._attempts.get(transaction_id)

@@ -1,7 +1,7 @@
 """The leader's part in a split: it waits for the transactions in the moving range, then proposes the Split entry.
 
 Invariants: no transaction that is open at the Split entry has an item or a token in the moving range. No other Proposal
-is appended until that entry has ended, so all later writes are evaluated against the new range.
+is appended while the Split entry is in flight, so all later writes are evaluated against the new range.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from wire import log_pb2
 
 log = get_logger()
 
-# New transactions in the moving range are held off for at most this long. It doubles with each failed attempt.
+# The longest time that new transactions in the moving range are held off. It doubles with each failed attempt.
 DRAIN_S_MIN: Final = 0.2
 DRAIN_S_MAX: Final = 1.6
 

@@ -1,8 +1,8 @@
 """Handlers for the operations of transactions: voting, committing or aborting, and reading several items atomically.
 
 The invariants of node.leader.transactions apply. A transaction with a single partition is applied together with its yes
-vote. The first round of a multi-partition read gets an immediate response, because the second round proves that the
-values it saw are committed and unchanged, and that this replica is still the leader.
+vote. The first round of a multi-partition read gets an immediate response. That is safe because the second round proves
+that the values read are committed and unchanged, and that this replica is still the leader.
 """
 
 from __future__ import annotations
@@ -108,7 +108,7 @@ def handle_vote_query(
     if known is not None:
         proposal.readers.append((session, operation.id, Decision(OK, returned=known)))
     elif context.transactions.is_forgotten(operation.key):
-        # A yes vote is forgotten only when no partition needs it any more, and a late TRANSACT is now rejected.
+        # A yes vote is evicted only when no partition needs it any more, and a late TRANSACT is now rejected.
         no = data_pb2.TransactionAnswer(vote=data_pb2.VOTE_NO).SerializeToString()
         proposal.readers.append((session, operation.id, Decision(OK, returned=no)))
     else:
@@ -123,7 +123,9 @@ def _vote_no(context: WriteContext, proposal: Proposal, session: RouterSession, 
 def handle_applied_everywhere(
     _context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
-    """Handle TRANSACTIONS_APPLIED: log that all partitions have applied these transactions, so they can expire."""
+    """Handle TRANSACTIONS_APPLIED: log that every partition has applied the transactions, so their records can
+    expire.
+    """
     ids = operation.item
     record = proposal.add_record(len(ids), session, operation.id, None)
     record.applied_everywhere.extend([ids[at : at + ID_BYTES] for at in range(0, len(ids), ID_BYTES)])

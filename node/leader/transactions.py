@@ -1,8 +1,8 @@
 """A leader's open transactions: their votes, their locks and their ends (commit or abort).
 
 Invariants: a partition votes once on a transaction, in its log. A yes vote locks its items as soon as it is evaluated,
-and like any write it gets its response only after the commit. An end is rejected only if it needs the catalog and the
-node has none yet. Index changes are computed at the end, because the indexes may have changed since the vote.
+but its response waits until the vote's entry is committed. An end is rejected only if it needs the catalog and the node
+has no catalog yet. Index changes are computed at commit, because the indexes may have changed since the vote.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _END_BYTES: Final = 32
 
 
 class OpenVote:
-    """A yes vote whose end has not been evaluated yet. It copies what the end needs, as protobuf access is slow."""
+    """A yes vote that awaits its commit or abort. It holds copies of the vote's fields, as protobuf access is slow."""
 
     __slots__ = ("is_first", "items", "keys", "size", "time", "token")
 
@@ -64,14 +64,14 @@ class Transactions:
         self._pending = pending
         self.statistics = statistics
         self.locks = Locks()
-        # The yes votes whose end has not been evaluated yet, by transaction id.
+        # The yes votes that await their commit or abort, by transaction id.
         self.open: dict[bytes, OpenVote] = {}
         self._open_bytes = 0
-        # The request digest by token key, for the open transactions whose first partition this is.
+        # The request digest by idempotency token key, for the open transactions whose token this partition stores.
         self._claims: dict[bytes, bytes] = {}
         # The ids of newly opened transactions, until node.leader.recovery takes them.
         self.opened: list[bytes] = []
-        # Set while a split is waiting. New multi-partition transactions may not lock anything from this hash on.
+        # While a split is waiting, its first hash. New multi-partition transactions may lock nothing at or above it.
         self.closed_from = b""
         for transaction_id, row in state.transactions.unfinished.items():
             if not row.is_applied:
@@ -79,7 +79,6 @@ class Transactions:
 
     @property
     def has_room(self) -> bool:
-        """Whether the limits allow another open transaction."""
         return len(self.open) < OPEN_MAX and self._open_bytes < OPEN_BYTES_MAX
 
     def open_from(self, first_hash: bytes) -> list[bytes]:
@@ -92,9 +91,7 @@ class Transactions:
         ]
 
     def response(self, transaction_id: bytes) -> bytes | None:
-        """Return this partition's serialized vote, which may be in flight. None if it has not voted or has
-        forgotten.
-        """
+        """Return this partition's serialized vote, even if still in flight. None if there is none or it was evicted."""
         pending = self._pending.in_flight.get(keyspace.transaction_key(transaction_id))
         if pending is not None:
             return pending[0]
@@ -106,7 +103,9 @@ class Transactions:
         return start_time_of(transaction_id) < self._state.transactions.forgotten_time
 
     def token_rejection(self, request: data_pb2.Transaction, hybrid_time: int) -> data_pb2.TransactionAnswer | None:
-        """Return a no vote if another transaction has used the token. None if it is free or not stored here."""
+        """Return a no vote if another transaction has used the idempotency token. None if it is unused or kept
+        elsewhere.
+        """
         if not request.HasField("token") or request.partitions[0] != self._state.group_id:
             return None
         claim = request.token
@@ -162,7 +161,7 @@ class Transactions:
     def add_end(
         self, proposal: Proposal, session: RouterSession, operation_id: int, transaction_id: bytes, time: int
     ) -> log_pb2.TransactionEnd:
-        """Add an open transaction's end to the entry and release its locks. The caller adds the index effects."""
+        """Add a transaction's commit or abort to the entry, and release its locks. The caller adds index effects."""
         opened = self.open.pop(transaction_id)
         self._open_bytes -= opened.size
         end = proposal.add_record(_END_BYTES, session, operation_id, None).end

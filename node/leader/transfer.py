@@ -14,8 +14,6 @@ TRANSFER_PAUSE_S: Final = 0.5
 
 
 class Transfer:
-    """The state of a replica's leadership transfer, if one is in progress."""
-
     __slots__ = ("_group", "_is_invited", "_target", "paused_until")
 
     def __init__(self, group: RaftReplica) -> None:

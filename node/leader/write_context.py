@@ -20,8 +20,6 @@ from wire import data_pb2, log_pb2
 
 
 class WriteContext:
-    """The parts of a leadership that are needed to evaluate a write."""
-
     __slots__ = ("cluster", "evaluator", "guards", "indexing", "pending", "state", "transactions", "writes")
 
     def __init__(
@@ -49,9 +47,9 @@ OperationHandler = Callable[[WriteContext, Proposal, RouterSession, data_pb2.Ope
 
 
 def resolve_changes(context: WriteContext, operation: data_pb2.Operation, key: bytes, decision: Decision) -> bool:
-    """Return whether a write must be logged. In a global table, turn a successful no-op into a change first.
+    """Return whether a write must be logged. In a global table, first turn a successful no-op into a change.
 
-    Such an update or delete needs a version too, because it may have to beat a write from another region.
+    An update or delete that changes nothing still needs a version, to win over an older write from another region.
     """
     if decision.changes:
         return True
@@ -85,7 +83,7 @@ def add_effects(
     target.local_writes.extend(effects.local_writes)
     target.index_changes.extend(effects.changes)
     if effects.collection is not None:
-        # Several writes to one item collection can be in flight, and each must see the size that the last one left.
+        # Several writes to one item collection can be in flight, and each must see the size after the previous write.
         index_id, collection_key, size = effects.collection
         key = keyspace.item_key(index_id, collection_key)
         proposal.keys.append(key)

@@ -65,7 +65,7 @@ class EntryApplier:
                 continue
             request_id = mutation.request_id
             if len(request_id) == REQUEST_ID_BYTES and remembers:
-                # Leaders filter duplicates too. Check again, because a write applied twice cannot be repaired.
+                # Leaders already filter duplicates. Check again, because a write applied twice cannot be repaired.
                 if request_id in applied:
                     repeated.add(position)
                     continue

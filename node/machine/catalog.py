@@ -1,7 +1,7 @@
 """The state machine of the catalog group, whose log entries hold catalog commands instead of items.
 
-Driven like node.machine.state. Invariant: the whole catalog is one record, written with the applied index that produced
-it. The rules are in topology.catalog.state_machine, which is pure and total.
+Invariant: the whole catalog is one record, written in the same batch as the applied index. The rules are in
+topology.catalog.state_machine, which is pure and total.
 """
 
 from __future__ import annotations
@@ -20,8 +20,6 @@ from wire import catalog_pb2, log_pb2
 
 
 class CatalogPartitionState(PartitionState):
-    """The state machine of one replica of the catalog."""
-
     def __init__(self, store: Store, group_id: int, hybrid_clock: HybridClock, changed: Callable[[], None]) -> None:
         self.catalog = CatalogState()
         self._changed = changed
@@ -44,7 +42,9 @@ class CatalogPartitionState(PartitionState):
         return results
 
     def recover_from_quorum_loss(self) -> int:
-        """Skip the ids and versions that lost entries may have used: partitions may hold rows of a lost table."""
+        """Skip the ids and versions that lost entries may have used, because partitions may hold rows of a lost
+        table.
+        """
         self.catalog.skip_forgotten()
         self._save()
         return super().recover_from_quorum_loss()

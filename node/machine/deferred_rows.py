@@ -1,8 +1,8 @@
-"""An archive stream whose newest rows are deferred: kept only in memory, as the log entries that they come from.
+"""An archive stream whose newest rows are deferred: they exist only in memory, as references to their log entries.
 
 Under load, a row is shipped and trimmed within seconds, while its entry is still in the log, so the replicas need not
 store its changes a second time (docs/decisions/0033). Invariants: after `stored_index`, every deferrable log entry that
-writes to the table is one deferred row, so a restart can rebuild the rows from the log. A row is stored no later than
+writes to the table is one deferred row, so a restart can rebuild the rows from the log. A row is stored at the latest
 in the batch that truncates its entry. Replicas store rows at different times, but readers get the same rows.
 """
 
@@ -22,8 +22,8 @@ from wire.changes import encode_timed_write
 
 _HISTORY: Final = Family.HISTORY
 _HEAD: Final = keyspace.INDEXED_ROW_HEAD
-# Beyond these limits, the oldest rows are stored as new ones arrive. Both are below what a log truncation keeps by
-# default, so a truncation rarely has to store many rows at once, which would block the event loop.
+# Beyond these limits, the oldest rows are stored as new rows arrive. Both limits are below what a log truncation keeps
+# by default, so a truncation rarely has to store many rows at once, which would block the event loop.
 DEFERRED_ROWS_MAX: Final = 4096
 DEFERRED_BYTES_MAX: Final = 3 * 1024 * 1024
 _position_of: Final = attrgetter("position")
@@ -42,7 +42,7 @@ def _writes_in(mutation: log_pb2.Mutation) -> Iterable[tuple[bytes, bytes]]:
 
 
 class _Deferred:
-    """One deferred row. It counts with the size of its log entry, because its changes have not been decoded."""
+    """One deferred row. Its size is taken to be that of its log entry, because its changes have not been decoded."""
 
     __slots__ = ("log_index", "payload", "position", "written_bytes")
 
@@ -78,7 +78,7 @@ class DeferringRecords(StreamRecords):
         self._changes.append(encode_timed_write(key, item, commit_time))
 
     def end_entry(self, hybrid_time: int, log_index: int, payload: bytes, skipped: frozenset[int]) -> None:
-        """Defer a row if the payload alone determines it. Otherwise store the deferred rows, then this entry's rows."""
+        """Finish an entry. Defer its row if `payload` alone determines the row, and otherwise store all rows now."""
         if payload and not self._changes and not skipped:
             self.defer(hybrid_time, log_index, payload)
             return
@@ -124,7 +124,7 @@ class DeferringRecords(StreamRecords):
 
     # ------------------------------------------------------------------ reading
     def deferred_pairs(self) -> Iterator[tuple[bytes, bytes]]:
-        """Return the currently deferred rows as the key-value pairs that they would be stored as."""
+        """Return the deferred rows in their stored form, as key-value pairs."""
         return iter(map(self._pair_of, self._deferred[:]))
 
     def _pair_of(self, row: _Deferred) -> tuple[bytes, bytes]:

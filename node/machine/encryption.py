@@ -1,7 +1,7 @@
 """The marks that identify the encrypted rows of a partition. node.encryption.store acts on them.
 
 Marks are replicated like all other state, and come first in a snapshot. Invariant: rows that contain partition keys are
-never in the write batch when their mark is added. Either their id is new, or the batch is written first.
+never in the write batch when their mark is added. Either the table or index is new, or the batch is written first.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class EncryptionMarks:
         return _OWN_RECORDS_ID in self.tables
 
     def start(self) -> None:
-        """Mark the partition's own records. This mark stays, so that every later snapshot calls for encryption."""
+        """Mark the partition's own records. This mark is permanent, so that every later snapshot enables encryption."""
         self.mark_values(_OWN_RECORDS_ID)
 
     def mark_table(self, command: log_pb2.EncryptTable) -> None:
@@ -59,7 +59,7 @@ class EncryptionMarks:
             self.mark_values(index.index_id)
 
     def mark_like_table(self, table_id: int, rows_id: int) -> None:
-        """Mark rows whose keys start like those of a table's items, if that table is marked."""
+        """Give the rows of `rows_id` a mark with the same key layout as the table's, if the table is marked."""
         if table_id in self.tables:
             self._mark(rows_id, self._layouts[table_id], is_final=False)
 

@@ -51,12 +51,12 @@ def is_deferrable(version: int, payload: bytes) -> bool:
 
 
 def calls_for_encryption(payload_start: bytes) -> bool:
-    """Whether the serialized entry that starts with these bytes has to be stored encrypted, like all that follow."""
+    """Whether the entry that starts with these bytes enables encryption, for itself and all later entries."""
     return payload_start.startswith(_ENCRYPTION_ENTRY_START)
 
 
 def responses_of(entry: log_pb2.LogEntry, skipped: set[int]) -> dict[bytes, data_pb2.Result]:
-    """The responses to remember, by request id. Responses that belong to no applied mutation are ignored."""
+    """Return the responses to store for retries, by request id. Those of skipped mutations are left out."""
     mutations = entry.mutations
     return {
         mutations[answer.place].request_id: answer.answer

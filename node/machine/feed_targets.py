@@ -1,7 +1,7 @@
-"""The splits of other partitions that this partition has logged, which determine where its index changes go. Pure.
+"""Tracks the splits of other partitions as logged here, to route this partition's index changes. Pure.
 
-A change is addressed to, and stored under, the founding partition of its key. Invariant: the waiting changes for one
-key are always in the same queue, regardless of the leader's catalog.
+A change is addressed to, and stored under, the partition that owned its key before any split. Invariant: the waiting
+changes for one key are always in the same queue, regardless of the leader's catalog.
 """
 
 from __future__ import annotations
@@ -14,7 +14,6 @@ class FeedTargets:
         # The children of each target as (first hash, id), from the highest hash down.
         self._children: dict[int, list[tuple[bytes, int]]] = {}
         self._parents: dict[int, int] = {}
-        # The number of known splits.
         self.splits = 0
 
     def has_new_children(self, split: log_pb2.TargetSplit) -> bool:

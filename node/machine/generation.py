@@ -1,7 +1,7 @@
-"""One generation of a partition's state: a key range in the store, and the records of it that are cached in memory.
+"""One generation of a partition's state: a key range in the store, and the records from it that are cached in memory.
 
-A replica has one current generation (node.machine.state), and stages an incoming snapshot as the next one
-(node.machine.installer). The numbers are local to the replica. A logical key is a key without the generation's prefix.
+A replica has one current generation (node.machine.state), and stages an incoming snapshot as the next generation
+(node.machine.installer). Generation numbers are local to the replica. A logical key omits the generation's prefix.
 """
 
 from __future__ import annotations
