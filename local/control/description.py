@@ -36,9 +36,7 @@ def require(folder: ClusterFolder, needs: Mapping[str, object]) -> None:
 
 
 def endpoints_of(clusters: Mapping[str, ClusterSettings], host: str, given: Sequence[str]) -> dict[str, list[str]]:
-    """Return the routers' URLs by region, as seen by a client that reaches this machine as `host`. Raises
-    CommandError.
-    """
+    """Return the routers' URLs by region, for a client that reaches this machine as `host`. Raises CommandError."""
     count = sum(len(settings.routers) for settings in clusters.values())
     if given and len(given) != count:
         message = f"endpoints must have one URL for each router, which is {count}, not {len(given)}"

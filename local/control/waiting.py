@@ -20,9 +20,7 @@ class Waiter:
         self._events.register(stop, select.POLLIN)
 
     def until(self, missing: Callable[[], str], timeout_s: float = TIMEOUT_S) -> None:
-        """Poll until `missing` returns "". Raises CommandError with its last result on timeout, or
-        InterruptedByUser.
-        """
+        """Poll until `missing` returns "". Raises InterruptedByUser, or CommandError with its last result."""
         deadline = SystemClock.monotonic() + timeout_s
         while reason := missing():
             if SystemClock.monotonic() > deadline:

@@ -1,6 +1,4 @@
-"""Builds table definitions from CreateTable requests and DescribeTable responses, with the router's validation.
-Pure.
-"""
+"""Validates CreateTable requests and DescribeTable responses as the router would, and builds their tables. Pure."""
 
 from __future__ import annotations
 

@@ -191,7 +191,7 @@ def _is_second_cluster(wanted: ClusterSettings, previous: PreviousRun | None, ht
 
 
 def _candidates(use: PortUse, known: PortUse | None, *, keeps: bool) -> tuple[int, ...]:
-    """Return the ports to try before choosing a new one. With `keeps`, the last assigned port is not given up."""
+    """Return the ports to try before choosing a new one. The requested port comes first, unless `keeps` is set."""
     if known is None or known.asked != use.asked:
         return (use.asked,)
     return (known.given,) if keeps else (use.asked, known.given)
