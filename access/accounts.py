@@ -36,8 +36,6 @@ _NO_TAGS: Final[Mapping[str, str]] = {}
 
 @dataclass(frozen=True, slots=True)
 class AccessKey:
-    """A long-term access key."""
-
     id: str
     secret: str = field(repr=False)
     principal: Principal
@@ -58,7 +56,7 @@ class Role:
         return f"arn:aws:iam::{own_account()}:role/{self.name}"
 
     def session(self, name: str, session_policy: Policy | None = None, tags: Mapping[str, str] = _NO_TAGS) -> Principal:
-        """A session tag replaces the role's tag of that name, whatever its case."""
+        """Return the principal of a session. A session tag overrides the role's tag of that name, ignoring case."""
         replaced = {key.lower() for key in tags}
         return Principal(
             arn=f"arn:aws:sts::{own_account()}:assumed-role/{self.name}/{name}",
@@ -81,7 +79,6 @@ class Accounts:
     users: Mapping[str, Principal]
     roles: Mapping[str, Role]
     session_secret: str = field(repr=False)
-    # Every policy in the file, including trust policies.
     policies: tuple[Policy, ...]
 
 
@@ -100,7 +97,7 @@ def load_accounts(data: bytes, source: str) -> Accounts:
 
 
 def new_access_file() -> str:
-    """The text of a first access file, with fresh secrets and only the root user."""
+    """Return the text of a new access file, with fresh secrets and only the root user."""
     return f"""\
 # Who may use this cluster. Routers reload this file when it changes. Keep it private: it contains secrets.
 # The format is described in docs/guides/policies.md.
@@ -148,14 +145,14 @@ def _unique_id(prefix: str, name: str) -> str:
 
 
 class _Reader:
-    """Walks the document and collects its problems. What it returns is valid only if there are none."""
+    """Reads the document and collects its problems. The result is valid only if `problems` is empty."""
 
     def __init__(self, document: Document) -> None:
         self.problems: list[Problem] = []
         self._document = document
         self._keys: dict[str, AccessKey] = {}
         self._key_lines: dict[str, int] = {}
-        # None for a policy that has a problem.
+        # A policy that is invalid maps to None.
         self._policies: dict[str, Policy | None] = {}
         self._parsed: list[Policy] = []
 
@@ -281,5 +278,5 @@ class _Reader:
         self.problems.append(Problem(self._document.line_of(path), path, reason))
 
     def _report_key(self, path: Path, key: str, reason: str) -> None:
-        """Give the line of a key but not its text, which could be a secret in the wrong place."""
+        """Report a problem with a key's line but not its text, which could be a misplaced secret."""
         self.problems.append(Problem(self._document.line_of((*path, key)), path, reason))

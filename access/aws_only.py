@@ -20,7 +20,7 @@ _LOGS: Final = (
 
 
 def with_aws_only_needs(needs: Iterable[Need]) -> list[Need]:
-    """The needs, each followed by those that come with it on AWS."""
+    """Return the needs, each followed by the additional permissions that AWS requires for it."""
     return [one for need in needs for one in (need, *_companions(need))]
 
 
@@ -28,7 +28,7 @@ def _companions(need: Need) -> Iterator[Need]:
     place = f"{''.join(need.resource.split(':')[3:4])}:{own_account()}"
     match need.action:
         case "kms:CreateGrant":
-            # Only a request that gives a table its key needs a grant.
+            # Only a request that assigns a KMS key to a table needs a grant.
             keys = {key: values for key, values in need.context.items() if key != "kms:grantisforawsresource"}
             yield from (Need(f"kms:{name}", need.resource, keys) for name in _KEY_USE)
         case "application-autoscaling:RegisterScalableTarget" | "application-autoscaling:PutScalingPolicy":

@@ -1,4 +1,4 @@
-"""Who sends a request, and the permissions that a request needs."""
+"""The caller of a request, and the permissions that a request needs."""
 
 from __future__ import annotations
 
@@ -44,30 +44,30 @@ class Need:
     action: str
     resource: str
     context: Context = field(default_factory=dict)
-    # Condition keys that could have any value. A condition on one of them holds in a Deny, and fails in an Allow.
+    # Condition keys whose value is unknown. A condition on such a key is true in a Deny and false in an Allow.
     open_keys: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Caller:
-    """A principal, and the way it reached the router. It is replaced whenever the access file changes."""
+    """A principal and the context of its connection. It is replaced whenever the access file changes."""
 
     principal: Principal
-    # The keys of the connection, the client and its credentials, such as aws:SourceIp and aws:TokenIssueTime.
+    # The condition keys of the connection and the credentials, such as aws:SourceIp and aws:TokenIssueTime.
     context: Context = field(default_factory=dict)
     endpoint_policy: Policy | None = None
     # Set while `trizone policy record` collects this caller's needs.
     recording: Recording | None = None
     # False on a cluster without an access file, where needs are only recorded.
     is_checked: bool = True
-    # What the caller's credentials stand for. None if no signature was checked.
+    # The grant behind the caller's credentials. None if no signature was checked.
     grant: Grant | None = None
-    # For the authorizer, which caches decisions that depend on no condition.
+    # The authorizer's cache of decisions that depend on no condition.
     decisions: dict[object, object] = field(default_factory=dict)
 
 
 class _Root(Principal):
-    """The root user. It is created before the process knows its account."""
+    """The root user. Its ARN and id are computed on access, because the account id is not known at import time."""
 
     user_name = role_arn = ""
     tags = MappingProxyType({})
@@ -87,7 +87,7 @@ class _Root(Principal):
 
 
 ROOT: Final[Principal] = _Root()
-# The cluster's own jobs, and every client of a cluster without an access file. Its needs are never computed.
+# The caller for internal jobs, and for all clients if there is no access file. Its needs are never computed.
 UNRESTRICTED: Final = Caller(ROOT, is_checked=False)
-# A request whose signature has not been checked yet. No policy allows it anything.
+# The caller of a request whose signature has not been checked yet. It is denied everything.
 NOBODY: Final = Caller(Principal("", ""))

@@ -72,7 +72,7 @@ def _address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
 
 @dataclass(frozen=True, slots=True)
 class _Comparison:
-    """An operator on typed values. Its readers raise ValueError for a text of another type."""
+    """An operator on typed values. `read_policy` and `read_request` raise ValueError for text of the wrong type."""
 
     read_policy: Callable[[str], Any]
     read_request: Callable[[str], Any]
@@ -103,7 +103,7 @@ _COMPARISONS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Operator:
-    """The name of a condition operator, taken apart."""
+    """The parsed name of a condition operator."""
 
     name: str
     # Without prefix, suffix and negation.
@@ -133,17 +133,17 @@ class Condition:
         self.key = key.lower()
         self._is_negated = how.is_negated
         self.keys = frozenset({self.key})
-        # Without a quantifier, a key with several values gets the reading that grants less.
+        # Without a quantifier, a key with several values is interpreted in the way that grants less.
         self._needs_all = how.quantifier == "ForAllValues" if how.quantifier else not is_deny
-        # One permitted partition key is enough for a whole batch.
+        # True if a single permitted partition key would get a whole batch past this condition.
         self.admits_mixed_batch = self.key in _LEADING_KEYS and self._needs_all == is_deny
-        # A negated operator in a Deny keeps its effect, which grants less.
+        # True if the condition can never match a set. A negated operator in a Deny is exempt, which grants less.
         self.lacks_quantifier = (
             self.key in _SET_KEYS and not how.quantifier and how.base != "Null" and not (is_deny and how.is_negated)
         )
         self._if_absent = how.is_optional or how.is_negated or how.quantifier == "ForAllValues"
         if how.quantifier == "ForAnyValue":
-            # With IfExists, IAM's two rules for an absent key contradict each other. Again, grant less.
+            # With IfExists, IAM's two rules for an absent key conflict. Use the rule that grants less.
             self._if_absent = how.is_optional and is_deny
         self._test: _Test
         if how.base in ("Bool", "Null"):
@@ -171,7 +171,7 @@ class Condition:
         return self._needs_all
 
     def describe(self, lookup: Lookup) -> str:
-        """The condition, and what the request has for its key and its variables."""
+        """Describe the condition and the request's values for its key and variables."""
         found = [f"{key} is {list(lookup(key)) or 'absent'}" for key in (self.key, *sorted(self.keys - {self.key}))]
         hint = ", which never matches without ForAllValues: or ForAnyValue:" if self.lacks_quantifier else ""
         return f"{self._text} ({', '.join(found)}){hint}"

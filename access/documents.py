@@ -1,6 +1,6 @@
 """Reads the access file and policy files, which are YAML or JSON.
 
-Invariant: no problem quotes a value from the file, because any value could be a misplaced secret.
+Invariant: no error message quotes a value from the file, because any value could be a misplaced secret.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def read_document(data: bytes, source: str) -> Document:
 
 
 def invalid_file(source: str, problems: list[Problem]) -> InvalidFile:
-    """The error for these problems, without any secret that has become part of a key."""
+    """Build the error for these problems, redacting any secret that was parsed as part of a key."""
     cleaned = []
     for problem in problems:
         path = tuple(_KEY_WITH_SECRET.sub(r"\1...", step) if isinstance(step, str) else step for step in problem.path)

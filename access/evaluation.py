@@ -1,6 +1,6 @@
-"""Decides whether the policies allow a principal one need, as IAM does within a single account.
+"""Decides whether policies grant a principal one permission, as IAM does within a single account.
 
-Called for every request that no cached decision covers. The order is described in docs/guides/policies.md.
+Called for every request that no cached decision covers. The order of evaluation is in docs/guides/policies.md.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from dynamo.arns import own_account, root_arn
 # How closely a statement names the principal.
 _UNNAMED: Final = 0
 _ACCOUNT: Final = 1
-# By its role, or as one of everybody.
+# The statement names the principal's role, or `*`.
 _GROUP: Final = 2
 _ITSELF: Final = 3
 
@@ -33,10 +33,8 @@ _PRINCIPAL_TAG: Final = "aws:principaltag/"
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """The outcome for one need."""
-
     is_allowed: bool
-    # A condition or a variable took part, so the same action on the same resource may be decided differently.
+    # True if a condition or variable was evaluated, so the same action and resource may get another decision.
     is_conditional: bool
     # The deciding statement, or one line per failed condition. It quotes policies and keys: not for clients or logs.
     explanation: str
@@ -53,9 +51,9 @@ def evaluate(
     resource_policy: Policy | None = None,
     endpoint_policy: Policy | None = None,
 ) -> Decision:
-    """`context` has the keys of the connection, the clock and the resource."""
+    """Decide one need. `context` holds the condition keys of the connection, the time and the resource."""
     if principal.is_root and need.action.lower() == "dynamodb:deleteresourcepolicy":
-        # Otherwise a resource policy could lock everybody out for good.
+        # Otherwise a resource policy could permanently lock out all users.
         resource_policy = None
     return _Evaluation(principal, need, context).decide(resource_policy, _RESOURCE, endpoint_policy)
 
@@ -63,7 +61,7 @@ def evaluate(
 def evaluate_trust(
     principal: Principal, need: Need, context: Context, trust_policy: Policy, *, endpoint_policy: Policy | None = None
 ) -> Decision:
-    """Decide sts:AssumeRole or sts:TagSession. Unlike a resource policy, the trust policy must always allow it."""
+    """Decide sts:AssumeRole or sts:TagSession. An identity policy is not enough: the trust policy must allow it."""
     return _Evaluation(principal, need, context).decide(trust_policy, _TRUST, endpoint_policy)
 
 
@@ -78,7 +76,7 @@ def denial_message(principal: Principal, need: Need, decision: Decision) -> str:
 
 
 def principal_key(principal: Principal, key: str) -> tuple[str, ...] | None:
-    """The values of a key that describes the principal, or None for any other key."""
+    """Return the values of a condition key that describes the principal, or None for any other key."""
     if key.startswith(_PRINCIPAL_TAG):
         name = key[len(_PRINCIPAL_TAG) :]
         return tuple(value for tag, value in principal.tags.items() if tag.lower() == name)
@@ -99,8 +97,6 @@ def principal_key(principal: Principal, key: str) -> tuple[str, ...] | None:
 
 
 class _Evaluation:
-    """The state of one decision."""
-
     __slots__ = ("_allows", "_context", "_is_conditional", "_near_misses", "_need", "_principal")
 
     def __init__(self, principal: Principal, need: Need, context: Context) -> None:
@@ -114,7 +110,7 @@ class _Evaluation:
         self._near_misses: list[tuple[str, Statement]] = []
 
     def decide(self, attached: Policy | None, attached_type: str, endpoint_policy: Policy | None) -> Decision:
-        """`attached` is the policy of the resource, or the trust policy of the role."""
+        """Decide the need. `attached` is the resource's policy or the role's trust policy."""
         principal = self._principal
         if not principal.arn:
             return Decision(False, False, "the request is not authenticated", _IDENTITY)
@@ -144,7 +140,7 @@ class _Evaluation:
         return Decision(True, self._is_conditional, f"allowed by {statement.label}")
 
     def _scan(self, policy: Policy, policy_type: str) -> Statement | None:
-        """Return a Deny statement that applies. If there is none, remember the best Allow statement."""
+        """Return a Deny statement that applies. Otherwise, record the Allow that names the principal most closely."""
         best = self._allows[policy_type][0] if policy_type in self._allows else _UNNAMED
         for statement in policy.statements_for(self._need.action):
             closeness = self._closeness(statement)
@@ -194,7 +190,7 @@ class _Evaluation:
         resources = statement.resources
         if resources.keys:
             self._is_conditional = True
-            # An exception that cannot be evaluated must not turn into a grant of everything.
+            # A NotResource with an unset variable must not allow every resource.
             if statement.is_not_resource and not statement.is_deny and resources.has_unset_variable(self._lookup):
                 return False
         return resources.matches(self._need.resource, self._lookup) != statement.is_not_resource
@@ -210,7 +206,7 @@ class _Evaluation:
     def _not_allowed(self, policy_type: str) -> Decision:
         relevant = (_IDENTITY, _RESOURCE) if policy_type == _IDENTITY else (policy_type,)
         missed = [statement for found_in, statement in self._near_misses if found_in in relevant]
-        # A failed condition says more than a different resource.
+        # List failed conditions first, because they explain more than a different resource does.
         missed.sort(key=lambda statement: not self._covers_resource(statement))
         reasons = [f"no {policy_type} policy allows {self._need.action} on {self._need.resource}"]
         reasons += [self._why_not(statement) for statement in missed[:_NEAR_MISSES_MAX]]

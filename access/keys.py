@@ -1,7 +1,7 @@
-"""The names of condition keys, and the values of those that several kinds of request share.
+"""The names of condition keys, and the key values that several kinds of request share.
 
-A key that is always absent can disable a Deny or widen an Allow. So a misspelled key is refused, and any other key that
-Trizone never sets gets a warning.
+A key that is always absent can disable a Deny or widen an Allow. A misspelled key is therefore rejected, and any other
+key that Trizone never sets causes a warning.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ def _by_lower_case(**names: str) -> dict[str, str]:
     return {key.lower(): key for key in keys}
 
 
-# Some request has each of these.
+# The keys that Trizone sets for at least one kind of request.
 _SET: Final = _by_lower_case(
     aws="""
         CalledVia CalledViaFirst CalledViaLast CurrentTime EpochTime MultiFactorAuthPresent PrincipalAccount
@@ -39,7 +39,7 @@ _SET: Final = _by_lower_case(
     sts="ExternalId RoleSessionName",
     **{"lambda": "FunctionArn"},
 )
-# A misspelling of one of these only gets a warning: to refuse it would make stored policies unreadable.
+# Trizone sets these too, but a misspelling only causes a warning. Rejecting it would make stored policies unreadable.
 _ALSO_SET: Final = _by_lower_case(
     application_autoscaling="scalable-dimension service-namespace",
     kms="""
@@ -61,7 +61,7 @@ _NEVER_SET: Final = _by_lower_case(
 )
 _COMPLETE: Final = ("aws:", "dax:", "dynamodb:")
 _KNOWN: Final = _SET | _NEVER_SET
-# By their lower case.
+# AWS's spelling of each key, by its lower-case form.
 NAMES: Final = _KNOWN | _ALSO_SET
 # The name of a tag, or of an entry of an encryption context.
 _PARAMETER: Final = re.compile(r"(/|^kms:encryptioncontext:).+")
@@ -105,12 +105,12 @@ def _similar_key(key: str) -> str:
 
 
 def key_names(keys: Iterable[str]) -> str:
-    """Condition keys as a list for a message, in AWS's spelling where it is known."""
+    """Format condition keys as a list for a message, in AWS's spelling where it is known."""
     return ", ".join(sorted({NAMES.get(key.lower()) or printable(key[:_QUOTED_CHARACTERS_MAX]) for key in keys}))
 
 
 def is_ever_set(key: str) -> bool:
-    """Whether some request has this condition key."""
+    """Whether Trizone sets this condition key for any request."""
     return (form := _listed_form(key)) in _SET or form in _ALSO_SET
 
 
@@ -120,15 +120,14 @@ def iso_time(wall_ms: int) -> str:
 
 
 def clock_keys(now_ms: int) -> dict[str, tuple[str, ...]]:
-    """aws:CurrentTime and aws:EpochTime."""
     return {"aws:currenttime": (iso_time(now_ms),), "aws:epochtime": (str(now_ms // 1000),)}
 
 
 def session_keys(issued_ms: int) -> dict[str, tuple[str, ...]]:
-    """The keys of a role session. Trizone has no multi-factor authentication."""
+    """Return the condition keys of a role session. Trizone has no multi-factor authentication."""
     return {"aws:tokenissuetime": (iso_time(issued_ms),), "aws:multifactorauthpresent": ("false",)}
 
 
 def route_keys(action: str) -> dict[str, tuple[str, ...]]:
-    """Whether a service makes this call for the caller. Callers reach S3 and Kinesis only through DynamoDB."""
+    """Return aws:ViaAWSService and related keys for an action. S3 and Kinesis are only reached via DynamoDB."""
     return VIA_DYNAMODB if action.startswith(("s3:", "kinesis:")) else _DIRECT

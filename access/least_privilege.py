@@ -69,9 +69,9 @@ def relocate(needs: Iterable[Need], *, account: str = "", region: str = "") -> l
 
 
 def policy_for(needs: Sequence[Need], *, leading_keys: bool = False, attributes: bool = False) -> Json:
-    """The least-privilege identity policy for one or more needs, as a document.
+    """Return the least-privilege identity policy for one or more needs, as a document.
 
-    The options add conditions to those actions whose recorded requests all meet them.
+    `leading_keys` and `attributes` add conditions, but only to actions whose recorded requests all satisfy them.
     """
     by_right: dict[tuple[str, str], list[Need]] = {}
     for need in needs:
@@ -118,7 +118,7 @@ def compare(principal: Principal, needs: Sequence[Need], context_of: Callable[[N
 
 
 def to_terraform(document: Json) -> str:
-    """A policy as a resource for Terraform and OpenTofu, whose object syntax includes JSON's."""
+    """Format a policy as a Terraform or OpenTofu resource. JSON objects are valid in their syntax."""
     body = json.dumps(document, indent=2, ensure_ascii=False).replace("${", "$${").replace("%{", "%%{")
     body = body.replace("\n", "\n  ")
     return f'resource "aws_iam_policy" "recorded" {{\n  policy = jsonencode({body})\n}}'
@@ -152,8 +152,8 @@ def _resource_pattern(resource: str) -> str:
         return "*"
     generated = None if arn[1].endswith(":s3") else _GENERATED_ID.fullmatch(arn[4])
     name = f"{generated[1]}*" if generated else arn[4]
-    # A need that ends in a star, such as `table/*` or an S3 prefix, stands for many resources. So does one that names
-    # the backups or streams of all tables.
+    # A trailing star, as in `table/*` or an S3 prefix, stays a wildcard. So do the stars in the ARN for the backups or
+    # streams of all tables.
     if not _ALL_TABLES.fullmatch(name):
         name = _escape(name.removesuffix("*")) + ("*" if name.endswith("*") else "")
     return _escape(resource[: arn.start(4)], "$") + name
@@ -168,14 +168,14 @@ def _values(needs: list[Need], key: str) -> set[str]:
 
 
 def _via_service_condition(needs: list[Need]) -> Json:
-    """The id of a KMS key becomes a wildcard, so keep the program from using other keys directly."""
+    """Allow KMS calls only via DynamoDB, because the key id becomes a wildcard that would match other keys too."""
     if not all(need.context.get("kms:viaservice") for need in needs):
         return {}
     return {"StringLike": {"kms:ViaService": "dynamodb.*.amazonaws.com"}}
 
 
 def _leading_key_condition(needs: list[Need]) -> Json:
-    """`USER#17` becomes `USER#*`. A key without `#` is listed as it is."""
+    """Return a condition on partition keys, if possible. `USER#17` becomes `USER#*`, and other keys are literal."""
     if not all(need.context.get("dynamodb:leadingkeys") for need in needs):
         return {}
     parts = (value.partition("#") for value in _values(needs, "dynamodb:leadingkeys"))
@@ -187,7 +187,7 @@ def _leading_key_condition(needs: list[Need]) -> Json:
 
 
 def _attribute_condition(needs: list[Need]) -> Json:
-    """Nothing if a request returned whole items, because a list of attributes would then hide none."""
+    """Return a condition on attribute names. It is empty if a request returned whole items: it would hide nothing."""
     selects, returns = _values(needs, "dynamodb:select"), _values(needs, "dynamodb:returnvalues")
     returns_everything = any(value.startswith("ALL_") for value in selects | returns)
     if returns_everything or not all(need.context.get("dynamodb:attributes") for need in needs):

@@ -31,7 +31,7 @@ class _Variable:
     default: str | None
 
 
-# Text, in which `*` and `?` may be wildcards, alternates with variables.
+# Alternating text and variables. In the text, `*` and `?` may be wildcards.
 _Template = tuple[str | _Variable, ...]
 
 
@@ -60,7 +60,7 @@ class Patterns:
         self.keys = frozenset(part.key for part in parts if isinstance(part, _Variable) and part.key not in _ESCAPES)
 
     def matches(self, text: str, lookup: Lookup) -> bool:
-        """A value whose variable has neither a value nor a default matches nothing."""
+        """Whether `text` matches any value. A value with an unset variable that has no default never matches."""
         if self._syntax == "arn":
             text = in_own_partition(text)
         if self._matches_all or (text.lower() if self._syntax == "ignore_case" else text) in self._literals:
@@ -82,14 +82,14 @@ class Patterns:
             return "".join(pieces) == text
         if self._syntax == "ignore_case":
             return "".join(pieces).lower() == text.lower()
-        # The length check keeps a long value in a request from being compiled for nothing.
+        # Avoid compiling a pattern whose variable values are already longer than the text.
         if sum(map(len, pieces[1::2])) > len(text):
             return False
         return _compile(pieces, self._syntax == "arn").fullmatch(text) is not None
 
 
 def in_own_partition(arn: str) -> str:
-    """A router accepts ARNs of every partition, such as `aws-cn`, as its own, so policies must too."""
+    """Rewrite a partition such as `aws-cn` to `aws`. Routers accept ARNs of every partition, so policies must too."""
     return _OTHER_PARTITION.sub("arn:aws:", arn) if arn.startswith("arn:aws-") else arn
 
 
@@ -132,7 +132,7 @@ def _expand(template: _Template, lookup: Lookup) -> tuple[str, ...] | None:
 
 @lru_cache(maxsize=_EXPANSIONS_CACHED_MAX)
 def _compile(pieces: tuple[str, ...], is_arn: bool) -> re.Pattern[str]:
-    """Pieces at even positions can contain wildcards. The others are literal."""
+    """Compile a pattern. Pieces at even positions can contain wildcards, and the others are literal."""
     fields: list[list[str]] = [[]]
     for number, piece in enumerate(pieces):
         for character in piece:

@@ -1,6 +1,6 @@
 """IAM policy documents, validated and compiled for `access.evaluation`.
 
-Invariant: whatever the evaluator would not understand is refused here, so no part of a policy is silently ignored.
+Invariant: anything that the evaluator does not support is rejected here, so no part of a policy is silently ignored.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _PRINCIPAL_TYPES: Final = ("AWS", "Service", "Federated", "CanonicalUser")
 _VARIABLE: Final = re.compile(r"\$\{[^{}]*\}")
 
 _BATCHES: Final = ("dynamodb:BatchGetItem", "dynamodb:BatchWriteItem")
-# AWS defines none of these for the actions of DAX either.
+# Prefixes of the condition keys that are absent for `dax:` actions, as they are on AWS.
 _KEYS_WITHOUT_DAX: Final = ("aws:resourcetag/", "aws:requesttag/", "aws:tagkeys", "dynamodb:")
 _NEVER_SET: Final = "uses condition keys that Trizone never sets, so they are always absent"
 _UNMATCHED: Final = "needs ForAllValues: or ForAnyValue: to match these condition keys"
@@ -53,8 +53,6 @@ class InvalidPolicy(ValueError):
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Statement:
-    """One compiled statement."""
-
     # Such as `statement 2 (Sid) of policy NAME`.
     label: str
     is_deny: bool
@@ -93,7 +91,7 @@ class Policy:
         return f"Policy({self.name!r})"
 
     def warning(self, subject: str = "") -> str:
-        """Names the condition keys and accounts that do not mean what they seem to. Empty if there are none."""
+        """Return a warning about condition keys and account ids that will not work as they appear to, or ""."""
         conditions = [one for each in self.statements for one in each.conditions]
         on_batches = [one for action in _BATCHES for each in self.statements_for(action) for one in each.conditions]
         on_dax = [key for each in self.statements if each.names_dax for key in each.keys]
@@ -121,7 +119,7 @@ class Policy:
 
 
 def account_mismatch(arns: Iterable[str]) -> str:
-    """The end of a sentence about ARNs that name accounts, but never the cluster's. Empty for any others."""
+    """Return "names account ..." for a warning if the ARNs name accounts but never the cluster's, or else ""."""
     named = {found[1] for arn in arns if (found := _ACCOUNT_OF_ARN.match(arn))}
     if not named or own_account() in named:
         return ""
@@ -130,7 +128,6 @@ def account_mismatch(arns: Iterable[str]) -> str:
 
 
 def warnings_of(policies: Iterable[Policy]) -> list[str]:
-    """One line for each policy that has a warning."""
     return [warning for policy in policies if (warning := policy.warning())]
 
 
@@ -224,7 +221,7 @@ def _principals(value: object, path: Path) -> frozenset[str]:
     if not isinstance(value, Mapping) or not value:
         raise InvalidPolicy(path, 'must be "*" or look like {"AWS": ARN}')
     by_type = {key: _strings(one, (*path, key)) for key, one in _fields(value, path, _PRINCIPAL_TYPES).items()}
-    # The other types are valid, but no caller of this cluster has them.
+    # The other principal types are valid, but never match a caller of this cluster.
     return frozenset(_principal(one, (*path, "AWS")) for one in by_type.get("AWS", ()))
 
 

@@ -12,18 +12,22 @@ _NEED_OVERHEAD_BYTES: Final = 400
 
 
 class Recording:
-    """A bounded set of needs. When it is nearly full it drops their condition keys, then the needs, and reports it."""
+    """A bounded set of needs. When nearly full, it omits the condition keys of new needs. When full, it drops new
+    needs.
+
+    `has_dropped_context` and `has_overflowed` report these two cases.
+    """
 
     def __init__(self, bytes_max: int = BYTES_MAX) -> None:
         self.has_overflowed = False
         self.has_dropped_context = False
         self._bytes_left = bytes_max
-        # Kept for actions and resources, which are few even if a program uses millions of partition keys.
+        # Reserved for actions and resources, which are few even if a program uses millions of partition keys.
         self._reserve_bytes = bytes_max // 4
         self._needs: dict[tuple[str, str, tuple[tuple[str, tuple[str, ...]], ...], frozenset[str]], None] = {}
 
     def add(self, needs: Iterable[Need]) -> None:
-        """Remember these needs, whether they were allowed or not."""
+        """Record these needs, whether they were allowed or not."""
         for need in needs:
             key = (need.action, need.resource, tuple(sorted(need.context.items())), need.open_keys)
             if key in self._needs:

@@ -25,13 +25,13 @@ _TRANSITIVE_FIELD: Final = re.compile(r"TransitiveTagKeys\.member\.([0-9]{1,9})"
 
 @dataclass(frozen=True, slots=True)
 class RequestedTags:
-    """The case of a key is kept, but does not matter."""
+    """The session tags of a request. Keys keep their case, but are compared case-insensitively."""
 
     tags: dict[str, str]
     transitive_keys: tuple[str, ...]
 
     def of_session(self, inherited: Mapping[str, str]) -> tuple[dict[str, str], dict[str, str]]:
-        """The tags that end with the new session, and those that it passes on. Raises DynamoError."""
+        """Merge with the inherited tags, and return the non-transitive and the transitive tags. Raises DynamoError."""
         if {key.lower() for key in inherited} & {key.lower() for key in self.tags}:
             raise _invalid_value(
                 "One of the specified transitive tag keys can't be set because it conflicts with a transitive tag key"
@@ -54,7 +54,7 @@ def constraint_error(member: str, fault: str) -> DynamoError:
 
 
 def read_tags(form: Mapping[str, str]) -> RequestedTags:
-    """`form` has the fields of the request, without the empty ones. Raises DynamoError."""
+    """Parse the tags in the request's form fields, from which empty fields are omitted. Raises DynamoError."""
     for name in form:
         is_known = _TAG_FIELD.fullmatch(name) or _TRANSITIVE_FIELD.fullmatch(name)
         if not is_known and name.partition(".")[0] in ("Tags", "TransitiveTagKeys"):

@@ -1,8 +1,7 @@
 """Temporary credentials. The session token contains the whole session, encrypted, so every router can verify it.
 
 Invariant: a token names a role or an access key, never its policies. A change of the access file therefore applies to
-sessions that have already begun. An older router refuses a token that has a member which it does not know, so a token
-has only the members that it needs.
+existing sessions. Older routers reject tokens with unknown fields, so unused fields are omitted.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ NEVER_MS: Final = 1 << 62
 
 @dataclass(frozen=True, slots=True)
 class Grant:
-    """What credentials stand for: a session of `role`, or the rights of the permanent access key `parent_key`."""
+    """The source of a credential's permissions: a session of `role`, or the long-term access key `parent_key`."""
 
     expires_ms: int
     role: str = ""
@@ -35,7 +34,7 @@ class Grant:
     # The session policy as JSON. Empty if there is none.
     policy: str = ""
     parent_key: str = ""
-    # Changes with the secret of `parent_key`, so that replacing that secret also ends this grant.
+    # A fingerprint of the secret of `parent_key`, so that replacing the secret revokes this grant.
     parent_check: str = field(default="", repr=False)
     # When the session of a role began.
     issued_ms: int = 0
@@ -77,7 +76,7 @@ def _members_of(grant: Grant) -> dict[str, Any]:
 
 def _grant_of(members: dict[str, Any]) -> Grant:
     if members["role"]:
-        # An older router's token has no time. With the earliest possible one, it cannot escape a revocation.
+        # Tokens from older routers have no issue time. Assume the earliest possible, so that revocations apply.
         issued_ms = int(members.pop("parent_check") or members["expires_ms"] - SESSION_S_MAX * 1000)
         return Grant(**members, issued_ms=issued_ms)
     return Grant(**members)
@@ -102,7 +101,7 @@ def role_credentials(
 
 
 def identify(accounts: Accounts, access_key: str, token: str) -> Identity:
-    """Whose credentials these are; they may have expired. Raises UnrecognizedClientException."""
+    """Return the owner of the credentials, without checking their expiry. Raises UnrecognizedClientException."""
     if not token:
         if (key := accounts.keys.get(access_key)) is None:
             raise unrecognized_client()
@@ -118,7 +117,7 @@ def identify(accounts: Accounts, access_key: str, token: str) -> Identity:
 
 
 def _principal_of(accounts: Accounts, grant: Grant) -> Principal:
-    """Raises KeyError if the role or the key is gone."""
+    """Return the grant's principal. Raises KeyError if its role or key was removed, or the key's secret changed."""
     if grant.role:
         policy = parse_policy(orjson.loads(grant.policy), "session", "the session policy") if grant.policy else None
         return accounts.roles[grant.role].session(grant.session_name, policy, grant.tags | grant.transitive_tags)

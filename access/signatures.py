@@ -25,7 +25,7 @@ _TIMESTAMP: Final = re.compile(r"([0-9]{4})([0-9]{2})([0-9]{2})T([0-9]{2})([0-9]
 _REGION: Final = re.compile(r"[a-z0-9-]{1,32}")
 _PARAMETERS: Final = ("Credential", "Signature", "SignedHeaders")
 _QUERY_PARAMETERS: Final = ("Algorithm", *_PARAMETERS, "Date")
-# These change what a request means. For example, the body of a GetItem is also a valid DeleteItem.
+# Headers that change a request's meaning. For example, the body of a GetItem is also a valid DeleteItem.
 _SIGNED_IF_PRESENT: Final = ("x-amz-target", "x-trizone-region")
 
 
@@ -41,7 +41,7 @@ class Signature:
     token: str = field(repr=False)
     canonical_head: str = field(repr=False)
     given: str = field(repr=False)
-    # As the client reports it, whether or not it is signed.
+    # The User-Agent header, which may be unsigned.
     user_agent: str = ""
 
     def check(self, secret: str, body_hash: str) -> None:
@@ -148,7 +148,7 @@ def _check_algorithm(algorithm: str) -> None:
 
 
 def check_time(signed_at: str, expires: str | None, now_ms: int, skew_ms_max: int = CLOCK_SKEW_MS_MAX) -> None:
-    """Raises DynamoError unless a signature of this time is current. `expires` is that of a presigned URL."""
+    """Raise DynamoError if the signature has expired or is not yet valid. `expires` is X-Amz-Expires, if any."""
     signed_ms = time_ms(signed_at)
     if signed_ms is None:
         raise _incomplete("Date must be in ISO-8601 'basic format'. See http://en.wikipedia.org/wiki/ISO_8601")
@@ -178,7 +178,7 @@ def _check_signed_headers(names: Sequence[str], headers: Mapping[str, str]) -> N
 
 
 def check_scope(scope: str, signed_at: str, service: str) -> str:
-    """The region of a scope that has four parts. Raises DynamoError."""
+    """Validate a credential scope of four parts, and return its region. Raises DynamoError."""
     date, region, given_service, terminator = scope.split("/")
     faults = ""
     if not _REGION.fullmatch(region):

@@ -58,7 +58,7 @@ def normalized_path(path: str) -> str:
 
 
 def canonical_head(method: str, path: str, query: Iterable[tuple[str, str]], headers: Iterable[tuple[str, str]]) -> str:
-    """The canonical request up to the hash of the body. `path` is as it is sent, and `headers` are those signed."""
+    """Return the canonical request without the body hash, from the path as sent and the signed headers."""
     signed = [(name, " ".join(filter(None, value.replace("\t", " ").split(" ")))) for name, value in headers]
     lines = [
         method,
@@ -81,12 +81,10 @@ def signing_key(secret: str, scope: str) -> bytes:
 
 
 def string_to_sign(scope: str, signed_at: str, canonical_request: str) -> str:
-    """The text that a signature is computed from."""
     return f"{ALGORITHM}\n{signed_at}\n{scope}\n{body_hash(canonical_request.encode('latin-1'))}"
 
 
 def signature_of(secret: str, scope: str, signed_at: str, canonical_request: str) -> str:
-    """The signature in hexadecimal digits."""
     text = string_to_sign(scope, signed_at, canonical_request)
     return hmac.digest(signing_key(secret, scope), text.encode("latin-1"), "sha256").hex()
 
@@ -102,7 +100,7 @@ def sign(
     service: str,
     now_ms: int,
 ) -> dict[str, str]:
-    """All headers of the signed request. `headers` must include Host, and `path` may have a query string."""
+    """Sign a request, and return all its headers. `headers` must include Host. `path` may have a query string."""
     signed_at = timestamp(now_ms)
     sent = {**headers, "X-Amz-Date": signed_at}
     if credentials.token:
