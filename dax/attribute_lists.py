@@ -1,7 +1,7 @@
 """Attribute lists: the ids that stand for the top-level attribute names of items in the DAX protocol.
 
 Clients cache these ids forever. Invariants: a list is durable before its id is returned, and is never changed or
-removed. An id is a hash of its names, so it does not get another meaning even after the data directory is deleted.
+removed. An id is a hash of the names, so it keeps its meaning even if the data directory is deleted.
 """
 
 from __future__ import annotations
@@ -30,10 +30,10 @@ Names = tuple[str, ...]
 
 # The largest integer that JavaScript represents exactly.
 ID_MAX: Final = 2**53 - 1
-# As JSON. A list is stored as one item.
+# The limit on a list's size as JSON. Each list is stored in one item.
 LIST_BYTES_MAX: Final = ITEM_BYTES_MAX - 1024
 REMEMBERED_BYTES_MAX: Final = 16 * 1024 * 1024
-# The response to a completed write must not fail, so it may add lists up to this multiple of the limit.
+# The response to an applied write must not fail, so it may add lists up to this multiple of `attribute_lists_max`.
 RESERVE_FACTOR: Final = 2
 _WARNING_SHARE: Final = 0.8
 _CANDIDATE_IDS_MAX: Final = 8
@@ -46,20 +46,18 @@ class ListStore(Protocol):
     """The lists of the whole cluster. Every method raises DynamoError if the database does not respond."""
 
     async def get(self, list_id: int, *, is_strong: bool) -> Names | None:
-        """A list that is returned is durable. Only a strong read proves that there is none."""
+        """Return a list, which is then known to be durable, or None. None is conclusive only with `is_strong`."""
         ...
 
     async def add(self, list_id: int, names: Names) -> bool:
         """Store and count a list. Returns False if the id is taken."""
         ...
 
-    async def count(self) -> int:
-        """How many lists there are."""
-        ...
+    async def count(self) -> int: ...
 
 
 class MemoryListStore:
-    """The in-memory twin of StoredLists."""
+    """A ListStore in memory."""
 
     def __init__(self) -> None:
         self.lists: dict[int, Names] = {}
@@ -77,7 +75,7 @@ class MemoryListStore:
 
 
 class StoredLists:
-    """Inactive records in the table of jobs, which is encrypted as soon as any table is."""
+    """A ListStore of inactive records in the jobs table, which is encrypted whenever any table is."""
 
     def __init__(self, jobs: JobTable, client: LocalClient) -> None:
         self._jobs = jobs
@@ -90,7 +88,7 @@ class StoredLists:
     async def add(self, list_id: int, names: Names) -> bool:
         if not await self._jobs.put(Job(DAX_ATTRIBUTE_LIST, str(list_id), {"names": names}, is_active=False)):
             return False
-        # The count only enforces a limit, so it may miss a list.
+        # The count only enforces a limit, so a lost increment is harmless.
         with suppress(DynamoError):
             await self._client.call(
                 "UpdateItem",
@@ -118,7 +116,7 @@ def _key(kind: str, record_id: str) -> Json:
 
 
 def candidate_id(names: Names, attempt: int) -> int:
-    """The id of a list, if other lists have its ids of all earlier attempts. The formula must not change."""
+    """Return the id to try for a list after `attempt` collisions with other lists. The formula must not change."""
     digest = blake2b(orjson.dumps([attempt, names]), digest_size=8).digest()
     return EMPTY_LIST_ID + 1 + int.from_bytes(digest, "big") % (ID_MAX - EMPTY_LIST_ID)
 
@@ -141,10 +139,10 @@ def _memory_of(names: Names) -> int:
 
 
 class AttributeLists:
-    """One node's view of the lists. It keeps the recently used ones in memory. Coroutines raise DynamoError."""
+    """One node's access to the attribute lists, with an LRU cache. Coroutines raise DynamoError."""
 
     def __init__(self, store: ListStore, lists_max: int, remembered_bytes_max: int = REMEMBERED_BYTES_MAX) -> None:
-        # The number of lists in the cluster when this node last looked.
+        # The number of lists in the cluster, as last read by this node.
         self.count = 0
         self._store = store
         self._lists_max = lists_max
@@ -167,14 +165,14 @@ class AttributeLists:
             raise self._limit_error()
 
     async def names_of(self, list_id: int) -> Names:
-        """Raises ValidationException for an unknown id."""
+        """Return the names of a list. Raises ValidationException for an unknown id."""
         if list_id == EMPTY_LIST_ID:
             return ()
         if (names := self._names.get(list_id)) is not None:
             self._names.move_to_end(list_id)
             return names
         if EMPTY_LIST_ID < list_id <= ID_MAX:
-            # The first read also works without a quorum.
+            # Try an eventually consistent read first, because it works without a quorum.
             names = await self._store.get(list_id, is_strong=False) or await self._store.get(list_id, is_strong=True)
         if names is None:
             raise validation(
@@ -185,7 +183,7 @@ class AttributeLists:
         return names
 
     async def id_of(self, names: Names, *, uses_reserve: bool = False) -> int:
-        """The id of these distinct names in this order. A new list is stored first."""
+        """Return the id for these names, which must be distinct and whose order matters. A new list is stored first."""
         if not names:
             return EMPTY_LIST_ID
         if (list_id := self._ids.get(names)) is not None:
@@ -201,7 +199,7 @@ class AttributeLists:
         raise internal_server_error()
 
     async def ids_of(self, lists: Iterable[Names], *, uses_reserve: bool = False) -> dict[Names, int]:
-        """`id_of` for the lists of a whole response."""
+        """Return the id of each list, storing new lists concurrently."""
         ids, unknown = {}, []
         for names in lists:
             if not names or names in self._ids:
@@ -218,7 +216,7 @@ class AttributeLists:
         return ids
 
     async def _add(self, list_id: int, names: Names, *, uses_reserve: bool) -> Names | None:
-        """Returns the names that the id stands for afterwards. Concurrent additions can exceed the limit slightly."""
+        """Try to store a list, and return the names now stored under its id. Races can slightly exceed the limit."""
         await self.refresh_count()
         count = self.count
         if count < self._lists_max or uses_reserve:

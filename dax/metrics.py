@@ -26,8 +26,6 @@ _CACHE_METRICS: Final = (
 
 
 class DaxCollector(Collector):
-    """The metric families of a cache node."""
-
     def __init__(self, server: DaxServer, status: Callable[[], DaxStatus]) -> None:
         self._server = server
         self._status = status

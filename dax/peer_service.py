@@ -20,12 +20,12 @@ from wire.dax_pb2 import DaxAdminRequest, DaxFrame, DaxStatus
 from wire.http2.inbox import Inbox
 from wire.http2.server import CallAborted
 
-# For a node that misses a Reload.
+# Polling covers a missed Reload call.
 PARAMETERS_POLL_S: Final = 1.0
 
 
 class PeerService:
-    """`add_counts` adds what the client port knows to a status."""
+    """Handles the peer RPCs. `add_counts` adds the client port's counters to a status."""
 
     def __init__(
         self, node: CacheNode, jobs: JobTable, settings: DaxSettings, add_counts: Callable[[DaxStatus], None]
@@ -68,7 +68,9 @@ class PeerService:
         await self._node.accept(PipeLink(frames))
 
     async def _status(self, _request: DaxAdminRequest, _context: object) -> DaxStatus:
-        """Any caller may ask: the reply names the cluster, so that the caller can report a mix-up."""
+        """Return the status without checking the cluster id. The reply has the id, so the caller can detect a
+        mismatch.
+        """
         return self.status()
 
     async def _flush(self, request: DaxAdminRequest, _context: object) -> DaxStatus:

@@ -1,7 +1,7 @@
-"""How the leader serves the requests of all nodes: it issues tickets, invalidates keys and distributes values.
+"""The leader's handling of requests from all nodes: it issues tickets, invalidates keys and distributes values.
 
 Invariants: a write begins only after every replica has dropped its keys. The leader keeps its own entries until the
-write ends, so that a failed write changes nothing. While a key is being written or is in doubt, no replica has it.
+write ends, so that a failed write changes nothing. No replica caches a key that is being written or is in doubt.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class Requester:
 
 
 class Coordinator:
-    """The requests of one epoch."""
+    """Serves the requests of all nodes during one leader epoch."""
 
     def __init__(self, caches: Caches, doubts: Doubts, members: Members, clock: Clock) -> None:
         self._caches = caches
@@ -37,7 +37,7 @@ class Coordinator:
         self._flush_sequence = 0
 
     def serve(self, requester: Requester, request: DaxRequest) -> None:
-        """Every request gets one reply."""
+        """Handle a request. Every request gets exactly one reply."""
         if request.kind == DaxRequest.END:
             self._end(requester, request)
         elif not self._has_lease():
@@ -68,7 +68,10 @@ class Coordinator:
         return [*self._tickets.keys_being_written(), *self._doubts.listed(self._clock.monotonic())]
 
     def missed_since(self, sequence: int) -> DaxInvalidation:
-        """One invalidation that replaces all those after `sequence`. Their writes are still waiting for them."""
+        """Return one invalidation that covers all invalidations after `sequence`, for a replica that joins.
+
+        The writes behind the missed invalidations are still waiting for them to be acknowledged.
+        """
         self._members.sequence += 1
         is_flush = sequence < self._flush_sequence
         return DaxInvalidation(sequence=self._members.sequence, keys=self.unsettled_keys(), is_flush=is_flush)
@@ -125,7 +128,7 @@ class Coordinator:
         stored = []
         for entry in request.entries:
             cache = self._caches.of(entry.key)
-            # Of several concurrent misses, the first one's value stays.
+            # If several nodes missed on the key concurrently, keep the first value.
             if entry.key in clean and cache.get(entry.key, now_s) is None:
                 cache.put(entry.key, entry.value, now_s)
                 stored.append(entry)
@@ -140,7 +143,7 @@ class Coordinator:
         return self._not_in_doubt(key for key in ticket.writes_begun if not self._tickets.is_being_written(key))
 
     def _update_replicas(self, entries: list[DaxEntry], settled: list[bytes]) -> None:
-        """A replica that does not get a value asks the leader for it later."""
+        """Send new values and settled keys to the replicas. A congested replica fetches the values later instead."""
         if not (links := self._members.links()) or not (entries or settled):
             return
         message = DaxMessage(update=DaxUpdate(entries=entries, settled=settled))

@@ -6,7 +6,7 @@ from collections import OrderedDict
 from collections.abc import Iterable
 from typing import Final
 
-# Far longer than a router keeps trying a write.
+# How long a key stays in doubt. This is far longer than a router retries a write.
 DOUBT_S: Final = 60.0
 # With more keys than this, all keys are in doubt.
 KEYS_MAX: Final = 100_000
@@ -14,11 +14,11 @@ KEY_BYTES_MAX: Final = 16 * 1024 * 1024
 
 
 class Doubts:
-    """The leader adds a key when a write's outcome is unknown. A replica adds it as soon as the write begins."""
+    """The keys in doubt. The leader adds a key when a write's outcome is unknown, and a replica when a write begins."""
 
     def __init__(self) -> None:
         self.all_until_s = 0.0
-        # In the order in which they end.
+        # Each key's expiry time, earliest first.
         self._until_s: OrderedDict[bytes, float] = OrderedDict()
         self._key_bytes = 0
 

@@ -1,6 +1,7 @@
 """Decides whether a node leads or follows.
 
-Any node may take over at any time, by a conditional write of the record. Waiting first only avoids needless changes.
+Any node may take over at any time, by a conditional write of the leadership record. The delay before a takeover only
+avoids needless leader changes.
 Invariant: a new leader serves nothing until its predecessor's lease has ended.
 """
 
@@ -23,14 +24,14 @@ log = get_logger()
 RETRY_S: Final = 0.1
 # How long a node tries to reach the leader before it takes over.
 PATIENCE_S: Final = 0.3
-# Patience doubles whenever the node is deposed, so that two nodes that cannot reach each other rarely swap roles.
+# The delay doubles whenever the node is deposed, so that two nodes that cannot reach each other rarely swap roles.
 PATIENCE_S_MAX: Final = 5.0
-# A node with an empty cache waits longer, to let a member take over.
+# A node that is not a member has an empty cache, so it waits this much longer to let a member take over.
 OUTSIDER_PATIENCE_S: Final = 0.5
 
 
 class Election:
-    """`write_s` is the longest time for which a node keeps trying a write."""
+    """Runs a node as the leader or a replica. `write_s` is the longest time for which a node retries a write."""
 
     def __init__(self, state: NodeState, store: RecordStore, dial: Dial, write_s: float) -> None:
         self._state = state
@@ -41,7 +42,7 @@ class Election:
         self._leader: Leader | None = None
         self._replica: Replica | None = None
         self._patience_s = PATIENCE_S
-        # Since when this node has been without the leader of this epoch.
+        # The current epoch, and since when this node has had no contact with its leader.
         self._alone = (-1, 0.0)
 
     async def run(self) -> None:
@@ -57,12 +58,12 @@ class Election:
             await self._leader.serve(link)
 
     def leave(self) -> None:
-        """Called just before `run` is cancelled."""
+        """Give up the lease if this node is a replica. Call it just before cancelling `run`."""
         if self._replica is not None:
             self._replica.leave()
 
     async def resign(self) -> None:
-        """Called after `run` has been cancelled. Raises DynamoError."""
+        """Resign if this node is the leader. Call it after cancelling `run`. Raises DynamoError."""
         if self._leader is not None:
             await self._leader.resign()
 
@@ -97,7 +98,7 @@ class Election:
             if not previous.is_settled:
                 # This node does not know which writes were in progress.
                 state.doubts.add_all(starts_s + self._write_s)
-        # The old lease does not entitle this node to act as the leader.
+        # A lease that this node held as a replica does not let it act as the leader.
         state.caches.lease_until_s = 0.0
         log.info("dax_leading", epoch=record.epoch)
         self._leader = Leader(state, self._store, record, starts_s)

@@ -1,8 +1,7 @@
-"""A node's term as the leader: its own lease, the leases of its replicas, and the record.
+"""A node's term as the leader: its own lease, the leases of its replicas, and the leadership record.
 
-The leader's lease is renewed by a read of the record that still shows its epoch, or by the support of all other nodes.
-Hits therefore continue while the database is down, and an idle cache cluster writes nothing.
-
+The leader renews its lease when the record still shows its epoch, or when all other nodes confirm a recent grant. Hits
+therefore continue while the database is down, and an idle cache cluster writes nothing.
 Invariant: the lease ends at most LEASE_S after another node has replaced the epoch, and no replica's lease is longer.
 """
 
@@ -24,7 +23,7 @@ from wire.dax_pb2 import DaxGrant, DaxHello, DaxMessage, DaxPing, DaxWelcome
 
 
 class Leader:
-    """`record` has just been written. The previous leader's lease may last until `starts_s`."""
+    """The leader role of a node that has just written `record`. The old leader's lease may last until `starts_s`."""
 
     def __init__(self, state: NodeState, store: RecordStore, record: Record, starts_s: float) -> None:
         self._state = state
@@ -62,7 +61,9 @@ class Leader:
                 link.close()
 
     async def resign(self) -> None:
-        """After `run` has ended, spare the next leader the wait for this one's lease. Raises DynamoError."""
+        """After `run` has ended, record a resignation, so the successor need not wait for the lease. Raises
+        DynamoError.
+        """
         record, now_s = await self._store.read(), self._now_s()
         if record.epoch == self._epoch and now_s >= self._starts_s:
             is_settled = not self._coordinator.unsettled_keys() and now_s >= self._state.doubts.all_until_s
@@ -139,7 +140,7 @@ class Leader:
             state.extend_lease(max(self._confirmed_s, self._supported_s(now_s)) + LEASE_S)
 
     def _supported_s(self, now_s: float) -> float:
-        # Writes wait until the record drops a leaving member. A leader that cannot write it must give way.
+        # Writes wait until a leaving member is out of the record, so a leader that cannot update it loses its lease.
         return -LEASE_S if self._members.leaving() else self._members.supported_s(self._state.peers, now_s)
 
     async def _keep_record(self) -> None:
@@ -157,7 +158,7 @@ class Leader:
         self._confirmed_s = began_s
         self._renew()
         staying, leaving = self._members.staying(), self._members.leaving()
-        # Even if the record lacks the leaving members, an earlier write that lists them may still be on its way.
+        # Write even if the record omits the leaving members: an earlier write that lists them may be in flight.
         must_write = bool(leaving) or staying != record.members
         if must_write and await self._store.write(replace(record, revision=record.revision + 1, members=staying)):
             self._members.remove(leaving)

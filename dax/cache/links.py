@@ -1,4 +1,4 @@
-"""What cache nodes need of the network, and the timing of their leases."""
+"""The network interface between cache nodes, and the timing of their leases."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class Link(Protocol):
 
     @property
     def is_congested(self) -> bool:
-        """Whether so much is waiting to be sent that optional messages should be left out."""
+        """Whether the send queue is so full that optional messages should be skipped."""
         ...
 
     def send(self, message: DaxMessage) -> None:

@@ -27,7 +27,7 @@ _ITEM_BYTE: Final = ITEM_PREFIX[0]
 # Python keeps objects of up to 512 bytes in pools that larger objects cannot reuse. Large entries are therefore stored
 # in pieces. Otherwise, a cache could take twice its limit after the typical size of its entries has changed.
 _PIECE_BYTES: Final = 479
-# Freed pools are rarely returned to the system, so pieces leave room for the hash tables of later, smaller entries.
+# Freed pools are rarely returned to the system. Pieces count extra, to allow for the hash tables of later entries.
 _PIECE_WEIGHT_PERCENT: Final = 160
 
 _Entry = bytes | tuple[bytes, ...]
@@ -48,7 +48,7 @@ class _Shard:
 
 
 class Lru:
-    """One cache. Its users count the hits and misses."""
+    """An LRU cache with a TTL and a memory limit. Callers update `hits` and `misses`."""
 
     def __init__(self, bytes_max: int, ttl_s: float) -> None:
         self.bytes_max = bytes_max
@@ -58,7 +58,7 @@ class Lru:
         self.evictions = 0
         self._shards = [_Shard() for _ in range(max(1, bytes_max // SHARD_BYTES))]
         self._shard_bytes_max = bytes_max // len(self._shards)
-        # Freeing a million entries at once would block the event loop.
+        # Shards that `clear` removed. Freeing a million entries at once would block the event loop.
         self._discarded: list[_Shard] = []
 
     def __len__(self) -> int:
@@ -92,7 +92,7 @@ class Lru:
         return stored_at_s
 
     def put(self, key: bytes, value: bytes, stored_at_s: float) -> None:
-        """Replace the entry. A value that is too large for the cache only removes it."""
+        """Store a value. If it is too large for the cache, the old entry is removed and nothing is stored."""
         self.drop(key)
         whole = _STORED_AT.pack(stored_at_s) + value
         entry: _Entry = whole
@@ -109,7 +109,7 @@ class Lru:
         shard.size_bytes += size_bytes
         shard.entries_peak = max(shard.entries_peak, len(shard.entries))
         if len(shard.entries) < shard.entries_peak // 2:
-            # A hash table does not shrink by itself.
+            # A dict does not shrink when entries are deleted, so copy it.
             shard.entries, shard.entries_peak = shard.entries.copy(), len(shard.entries)
 
     def drop(self, key: bytes) -> None:
@@ -131,19 +131,17 @@ class Lru:
 
 
 class Caches:
-    """Both caches of a node."""
-
     def __init__(self, item_bytes_max: int, query_bytes_max: int) -> None:
         self.items = Lru(item_bytes_max, FOREVER)
         self.queries = Lru(query_bytes_max, 0.0)
-        # Until this time, no write can be acknowledged without this node's knowledge.
+        # Until this time, no write can be acknowledged before this node has invalidated its keys.
         self.lease_until_s = 0.0
 
     def of(self, key: bytes) -> Lru:
         return self.items if key[0] == _ITEM_BYTE else self.queries
 
     def hit(self, key: bytes, now_s: float) -> bytes | None:
-        """The value, if this node may serve it by itself. A hit is counted, but a miss is not. Hot path."""
+        """Return a cached value if this node holds a lease, or else None. Counts hits but not misses. Hot path."""
         if now_s >= self.lease_until_s:
             return None
         cache = self.of(key)
@@ -153,7 +151,7 @@ class Caches:
         return value
 
     def set_ttls(self, item_ttl_ms: int, query_ttl_ms: int) -> None:
-        """Applies to existing entries too. As on AWS, 0 keeps items forever, but turns the query cache off."""
+        """Set the TTLs, also for existing entries. As on AWS, 0 keeps items forever, but disables the query cache."""
         self.items.ttl_s = item_ttl_ms / 1000 if item_ttl_ms else FOREVER
         self.queries.ttl_s = query_ttl_ms / 1000
         if not query_ttl_ms:

@@ -1,7 +1,7 @@
 """The leader's view of its replicas: their leases, and which invalidations they have acknowledged.
 
-Invariant: a write waits for every member. A silent member is given up only after its lease has ended and the record
-no longer lists it.
+Invariant: a write waits for every member. An unresponsive member is dropped only after its lease has ended and the
+leadership record no longer lists it.
 """
 
 from __future__ import annotations
@@ -16,24 +16,24 @@ from wire.dax_pb2 import DaxInvalidation, DaxMessage
 
 @dataclass(slots=True, eq=False)
 class Member:
-    """One replica, from the time it joined with an empty cache."""
+    """One replica's membership, which begins when the replica joins with an empty cache."""
 
     name: str
     # On the leader's clock: when its lease has certainly ended.
     lease_ends_s: float
-    # When it joined, or when the last grant that it has received was sent.
+    # When the replica joined, or when the leader sent the latest grant that the replica has confirmed.
     heard_s: float
     node_id: str = ""
     link: Link | None = None
     acknowledged: int = 0
-    # When the last grant that it has received was sent. It had not started a takeover by then.
+    # When the leader sent the latest confirmed grant. The replica had not started a takeover by then.
     supported_s: float = 0.0
     is_draining: bool = False
     is_leaving: bool = False
 
 
 class Members:
-    """`inherited` are the members under the previous leader, whose leases may still be running."""
+    """The leader's replicas. `inherited` names the previous leader's members, whose leases may still be valid."""
 
     def __init__(self, epoch: int, inherited: Iterable[str], now_s: float) -> None:
         self.by_name = {name: Member(name, now_s + LEASE_WAIT_S, now_s) for name in inherited}
@@ -81,7 +81,7 @@ class Members:
         self._release()
 
     def expire(self, now_s: float) -> None:
-        """Mark the members as leaving that have been silent for longer than their leases."""
+        """Dismiss the members that have been unresponsive for longer than their leases."""
         for member in self.by_name.values():
             if now_s >= max(member.lease_ends_s, member.heard_s + LEASE_WAIT_S):
                 self.dismiss(member)

@@ -1,7 +1,6 @@
-"""A cache node as its operations see it: reads that fill the caches, and writes that keep them correct.
+"""A cache node's interface for operations: reads that fill the caches, and writes that keep them correct.
 
-Each node reads and writes the tables itself. It asks the leader for a ticket before, and returns the ticket after.
-
+Each node accesses the tables itself. It gets a ticket from the leader before each access, and returns it afterwards.
 Invariant: once `writing` has ended without an error, no node serves an older value of the written keys.
 """
 
@@ -28,14 +27,14 @@ from wire.levels import LEVEL
 
 # Long enough to replace a leader that has stopped responding.
 WRITE_WAIT_S: Final = 12.0
-# Reads wait this long once, when the leader becomes unavailable. Later ones go straight to the table.
+# When the leader becomes unavailable, reads wait for it this long. Later reads go straight to the table.
 READ_WAIT_S: Final = 0.5
 RESIGN_S: Final = 1.0
 
 
 @dataclass(slots=True)
 class Reading:
-    """The caller reads `missing` from the table. Only results of strongly consistent reads go into `loaded`."""
+    """A cache lookup. The caller reads `missing` from the table, and adds strongly consistent results to `loaded`."""
 
     found: dict[bytes, bytes]
     missing: list[bytes]
@@ -44,7 +43,10 @@ class Reading:
 
 @dataclass(slots=True)
 class Writing:
-    """The caller adds each key that was written, with its new value if known. Other keys have an unknown outcome."""
+    """A write in progress. The caller adds each written key to `written`, with its new value or None if unknown.
+
+    The outcome for all other keys counts as unknown.
+    """
 
     written: dict[bytes, bytes | None] = field(default_factory=dict)
     # Set at the end: the written keys that the caller should fill by reading them.
@@ -61,7 +63,7 @@ class _Ticket:
 
 
 class CacheNode:
-    """Keys start with ITEM_PREFIX or QUERY_PREFIX (dax.cache.lru). `caches.hit` is the fast path for reads."""
+    """The caches of one node. Keys start with ITEM_PREFIX or QUERY_PREFIX. `caches.hit` is the fast path for reads."""
 
     def __init__(
         self, settings: ClusterSettings, node_id: str, cluster_id: str, clock: Clock, store: RecordStore, dial: Dial
@@ -98,7 +100,7 @@ class CacheNode:
             link.close()
 
     def status(self) -> DaxStatus:
-        """The fields that the caches know about."""
+        """Return the node's status, with only the fields about caches and leadership filled in."""
         state, now_s = self.state, self._now_s()
         has_lease = state.session is not None and now_s < self.caches.lease_until_s
         return DaxStatus(
@@ -115,7 +117,9 @@ class CacheNode:
 
     @asynccontextmanager
     async def reading(self, keys: Sequence[bytes], *, is_counted: bool = True) -> AsyncIterator[Reading]:
-        """Look up distinct keys, and afterwards cache what the caller has loaded. It never fails by itself."""
+        """Look up distinct keys, and afterwards cache what the caller has loaded. Raises only the block's own
+        errors.
+        """
         found, ticket = await self._look_up(keys)
         reading = Reading(found, [key for key in keys if key not in found])
         for key in keys if is_counted else ():
@@ -136,7 +140,7 @@ class CacheNode:
 
     @asynccontextmanager
     async def writing(self, keys: Sequence[bytes]) -> AsyncIterator[Writing]:
-        """Enclose one write to the table. A DynamoError other than a 500 from the block means that nothing changed.
+        """Enclose one write to the table. If the block raises a DynamoError other than a 500, nothing may have changed.
 
         Raises a 503 before the block if there is no leader, and a 500 after it if the caches cannot be corrected.
         """
@@ -160,7 +164,7 @@ class CacheNode:
         writing.uncached = list(reply.uncached) if reply.is_confirmed else await self.invalidate(list(written))
 
     async def invalidate(self, keys: Sequence[bytes]) -> list[bytes]:
-        """Remove keys that have been written from all caches. Returns those to fill by a read. Raises a 500."""
+        """Remove written keys from all caches, and return the keys that the caller should refill. Raises a 500."""
         deadline_s = self._now_s() + WRITE_WAIT_S
         while ticket := await self._begin_write(keys, deadline_s):
             end = ticket.ending()
@@ -195,7 +199,7 @@ class CacheNode:
     async def _begin(
         self, kind: DaxRequest.Kind, keys: Sequence[bytes], deadline_s: float
     ) -> tuple[_Ticket | None, DaxReply]:
-        """Ask the current leader until one confirms the request. There is no ticket if none does in time."""
+        """Send a request, retrying until a leader confirms it. The ticket is None if the deadline passes first."""
         while (left_s := deadline_s - self._now_s()) > 0:
             if (session := self.state.session) is not None:
                 request, reply = DaxRequest(kind=kind, keys=keys), DaxReply()

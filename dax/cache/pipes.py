@@ -23,7 +23,7 @@ _FRAME_BYTES: Final = 256 * 1024
 
 
 class PipeLink:
-    """dax.cache.links.Link on a stream that is open."""
+    """A Link over an open gRPC stream."""
 
     def __init__(self, inbox: Inbox | None) -> None:
         self._inbox = inbox

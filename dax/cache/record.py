@@ -1,7 +1,7 @@
-"""The record that names the leader and the members of the cache cluster. The database is the arbiter.
+"""The leadership record, which names the leader and the members of the cache cluster. It is stored in the database.
 
-Invariant: every member in the record has acknowledged the invalidation of every write that a leader has permitted
-since that member joined. Its cache therefore stays valid under the next leader.
+Invariant: every member in the record has acknowledged the invalidation of every write that a leader has permitted since
+that member joined. Its cache therefore stays valid under the next leader.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from topology.base.job_kinds import DAX_LEADERSHIP
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """The fields are stored under their names, which must not change. The defaults mean that there is no record."""
+    """The leadership record. The field names are stored and must not change. The defaults mean "no record yet"."""
 
     revision: int = 0
     # Increases with each new leader.
@@ -28,19 +28,19 @@ class Record:
 
 
 class RecordStore(Protocol):
-    """Both methods raise DynamoError if the database does not respond."""
+    """Stores the leadership record. Both methods raise DynamoError if the database does not respond."""
 
     async def read(self) -> Record:
         """A strongly consistent read."""
         ...
 
     async def write(self, record: Record) -> bool:
-        """Store the record if its revision follows the stored one."""
+        """Store the record if its revision is the stored revision plus one, and return whether it was stored."""
         ...
 
 
 class StoredRecord:
-    """The record as an inactive item in the table of jobs."""
+    """A RecordStore that uses an inactive item in the jobs table."""
 
     def __init__(self, jobs: JobTable) -> None:
         self._jobs = jobs

@@ -1,4 +1,4 @@
-"""A node's time as the replica of one leader, over one link.
+"""The replica role: following one leader over one link.
 
 Invariant: messages are applied in the leader's order, so a lease is granted only after all earlier invalidations.
 """
@@ -15,15 +15,13 @@ from dax.cache.session import Session
 from dax.cache.state import NodeState
 from wire.dax_pb2 import DaxEntry, DaxGrant, DaxHello, DaxInvalidation, DaxMessage, DaxPing, DaxWelcome
 
-# A leader is given up if it takes this long to respond on a new link,
+# A replica abandons a leader that takes this long to respond on a new link.
 WELCOME_S: Final = 1.2
-# or if it grants no lease for this long. A new leader first waits for its predecessor's lease.
+# A replica abandons a leader that grants no lease for this long. A new leader first waits out the old lease.
 NO_LEASE_S: Final = LEASE_WAIT_S + 3 * HEARTBEAT_S
 
 
 class Replica:
-    """Follows the leader that `record` names."""
-
     def __init__(self, state: NodeState, record: Record, link: Link) -> None:
         self._state = state
         self._record = record
@@ -93,7 +91,7 @@ class Replica:
 
     def _take_grant(self, grant: DaxGrant) -> None:
         self._granted_s = grant.granted_s
-        # After that, the leader gives this member up.
+        # After this time, the leader dismisses this member.
         self._response_due_s = self._now_s() + LEASE_WAIT_S
         self._state.live_nodes = tuple(grant.live_nodes)
         if grant.lease_s:

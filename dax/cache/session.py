@@ -9,7 +9,7 @@ from wire.dax_pb2 import DaxReply, DaxRequest
 
 
 class Session:
-    """It lasts as long as one link to one leader. Tickets are valid only within their session."""
+    """Matches replies to requests on one link to one leader. Tickets are valid only within their session."""
 
     def __init__(self, send: Callable[[DaxRequest], None]) -> None:
         self._send = send
@@ -24,7 +24,7 @@ class Session:
             self._send(request)
 
     async def call(self, request: DaxRequest, timeout_s: float) -> DaxReply:
-        """Send a request and set its id. If no reply arrives in time, the result is an unconfirmed one."""
+        """Set the request's id, send it, and return the reply. On a timeout, return an unconfirmed reply."""
         if self._is_closed:
             return DaxReply()
         awaited_id = self._last_id + 1

@@ -1,4 +1,4 @@
-"""What a cache node keeps when it changes between leading and following."""
+"""The state that a cache node keeps across changes between leading and following."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from topology.settings.dax import DaxSettings
 
 
 class NodeState:
-    """Only the node's current role changes it."""
+    """Modified only by the node's current role, Leader or Replica."""
 
     def __init__(self, settings: DaxSettings, node_id: str, cluster_id: str, clock: Clock) -> None:
         self.node_id = node_id
@@ -22,7 +22,7 @@ class NodeState:
         self.caches = Caches(settings.item_cache_bytes, settings.query_cache_bytes)
         self.caches.set_ttls(settings.item_ttl_ms, settings.query_ttl_ms)
         self.doubts = Doubts()
-        # The membership under which the caches were filled. A leader has none.
+        # The name of the membership under which the caches were filled. Empty on the leader.
         self.member = ""
         self.session: Session | None = None
         self.leader_id = ""
@@ -38,7 +38,7 @@ class NodeState:
         self.session, self.leader_id, self.epoch = session, leader_id, epoch
 
     def detach(self) -> None:
-        """The session with the leader has ended. The lease, if any, continues."""
+        """Close the session with the leader. Any lease stays valid."""
         if self.session is not None:
             self.session.close()
         self.live_nodes = tuple(sorted({*self.live_nodes} - {self.leader_id} | {self.node_id}))
@@ -51,7 +51,7 @@ class NodeState:
             self.lease_extended.clear()
 
     def leave_membership(self) -> None:
-        """From now on, writes may happen without this node's knowledge."""
+        """Drop the membership, the lease and the cached entries, because this node may now miss invalidations."""
         self.member = ""
         self.caches.lease_until_s = 0.0
         self.caches.clear()

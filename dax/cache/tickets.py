@@ -1,7 +1,7 @@
-"""The leader's record of the reads and writes in progress, which decides whose values may be cached. Pure.
+"""Tracks the reads and writes in progress on the leader, to decide which results may be cached. Pure.
 
-Invariant: a ticket is clean for a key only if no other write of that key, and no flush, overlapped it. The table
-then still has the value that the ticket's holder read or wrote, unless a write bypassed the cache.
+Invariant: a ticket is clean for a key only if no other write of that key, and no flush, overlapped it. The table then
+still has the value that the ticket's holder read or wrote, unless a write bypassed the cache.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class Tickets:
         self._flushes = 0
 
     def issue(self, keys: Iterable[bytes], *, is_write: bool, doubted: Container[bytes] = ()) -> Ticket:
-        """The `doubted` keys count as overlapped, because an earlier write of them may still take effect."""
+        """Issue a ticket. It is never clean for `doubted` keys, because an earlier write may still change them."""
         writes_begun = {}
         for key in dict.fromkeys(keys):
             state = self._keys.setdefault(key, _Key())
@@ -45,7 +45,7 @@ class Tickets:
         return Ticket(is_write, writes_begun, self._flushes)
 
     def close(self, ticket: Ticket) -> set[bytes]:
-        """Returns the keys for which the ticket is clean."""
+        """Close a ticket, and return the keys that no other write and no flush overlapped."""
         clean = set()
         for key, writes_begun in ticket.writes_begun.items():
             state = self._keys[key]

@@ -1,4 +1,4 @@
-"""What the operations of the management API share: their context, their errors and the pages of their lists."""
+"""The context, errors and pagination that the operations of the management API share."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class Control:
 
     settings: ClusterSettings
     jobs: JobTable
-    # Both call all cache nodes, and return when each has responded or timed out.
+    # `status` and `reload` call all cache nodes, and return when each node has responded or timed out.
     status: Callable[[], Awaitable[Replies]]
     reload: Callable[[], Awaitable[Replies]]
 
@@ -39,12 +39,12 @@ def invalid_value(message: str) -> DynamoError:
 
 
 def unsupported(what: str, advice: str, code: str = INVALID_VALUE) -> DynamoError:
-    """The error for a valid request that cannot take effect. The operation must declare `code`."""
+    """Return the error for a valid request that Trizone does not support. `code` must be in the operation's model."""
     return DynamoError(code, f"{what} is not supported by Trizone: {advice}")
 
 
 def checked_description(text: str) -> str:
-    """Raises DynamoError."""
+    """Return `text`. Raises DynamoError if it is too long."""
     if len(text) > _DESCRIPTION_CHARACTERS_MAX:
         raise invalid_value(f"Description can have at most {_DESCRIPTION_CHARACTERS_MAX} characters.")
     return text

@@ -41,7 +41,7 @@ def _description(settings: ClusterSettings, region: str, configuration: Configur
     dax, ttls = settings.dax, configuration.ttls(settings.dax)
     running = {node_id: reply for node_id, reply in replies.items() if isinstance(reply, DaxStatus)}
     in_sync = {node_id for node_id, one in running.items() if (one.items.ttl_ms, one.queries.ttl_ms) == ttls}
-    # Clients find the other nodes through this one, so it should be running.
+    # Clients discover the other nodes through this endpoint, so prefer a running node.
     discovery = _endpoint(settings, next((node for node in dax.nodes if node.id in running), dax.nodes[0]))
     optional = {
         "Description": configuration.description,

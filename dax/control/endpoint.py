@@ -22,7 +22,7 @@ HANDLERS: Final[dict[str, Handler]] = {
     **tag_api.HANDLERS,
     **refusals.HANDLERS,
 }
-# Each name is authorized on the event loop.
+# A limit is needed because each name is authorized on the event loop.
 _CLUSTER_NAMES_MAX: Final = 100
 
 # Raises AccessDeniedException unless the caller has these permissions in this region.
@@ -44,7 +44,7 @@ def _resources_of(region: str, operation: str, request: Json) -> list[str]:
 async def run_operation(
     control: Control, require: Require, caller: Caller, region: str, operation: str, body: bytes
 ) -> Json:
-    """The response. Raises DynamoError."""
+    """Parse, authorize and run one operation, and return its response. Raises DynamoError."""
     request = await parse_call("dax", "DAX", HANDLERS, operation, body)
     if len(request.get("ClusterNames", ())) > _CLUSTER_NAMES_MAX:
         raise invalid_value(f"ClusterNames can have at most {_CLUSTER_NAMES_MAX} names.")
@@ -53,7 +53,7 @@ async def run_operation(
 
 
 def control_of(cluster: Cluster, nodes: CacheNodes) -> Control:
-    """Calls to cache nodes get their own threads, so that a silent node does not delay other blocking work."""
+    """Build the Control. Calls to cache nodes get their own threads, so a hung node cannot delay other work."""
     threads = Threads()
     return Control(
         cluster.settings, cluster.jobs, partial(threads.run, nodes.status), partial(threads.run, nodes.reload)

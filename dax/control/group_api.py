@@ -24,7 +24,7 @@ from topology.settings.dax import TTL_MS_MAX
 
 # As on AWS. The default group does not count.
 GROUPS_MAX: Final = 20
-# The group that `trizone dax ttl` puts in use, because the default group cannot be modified.
+# The group that `trizone dax ttl` switches to, because the default group cannot be modified.
 COMMAND_GROUP: Final = "trizone-dax-ttl"
 _ITEM_TTL: Final = "record-ttl-millis"
 _QUERY_TTL: Final = "query-ttl-millis"

@@ -38,7 +38,7 @@ def call_cache_nodes(
 
 
 class CacheNodes:
-    """Thread-safe. It keeps no connections, because calls are rare."""
+    """A thread-safe client for all cache nodes. It keeps no connections, because calls are rare."""
 
     def __init__(self, settings: DaxSettings, cluster_id: str, certificates: Certificates | None) -> None:
         self._settings = settings
@@ -58,7 +58,7 @@ class CacheNodes:
         running = [reply for reply in replies.values() if isinstance(reply, DaxStatus)]
         if not running:
             raise FlushFailed(no_response_text(replies))
-        # Any node passes the request to the leader, unless it is cut off from it.
+        # Any node forwards the flush to the leader, so choose one that is likely to be connected to the leader.
         best = max(running, key=lambda one: (one.is_caching, one.node_id == one.leader_id)).node_id
         if isinstance(reply := self._call(DAX_FLUSH, [self._settings.node(best)], FLUSH_TIMEOUT_S)[best], str):
             raise FlushFailed(f"cache node {best} did not confirm the flush: {reply}")
@@ -68,5 +68,5 @@ class CacheNodes:
 
 
 def no_response_text(replies: Replies) -> str:
-    """For replies without any status."""
+    """Return the error message for the case that no node responded."""
     return f"no cache node is responding ({'; '.join(f'{node_id}: {why}' for node_id, why in replies.items())})"

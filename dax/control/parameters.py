@@ -1,7 +1,7 @@
-"""What the management API has changed: parameter groups, the group in use, and the cluster's description and tags.
+"""The stored configuration of DAX: parameter groups, the group in use, and the cluster's description and tags.
 
-Invariants: all of it is one inactive record in the table of jobs, and every change is conditional on the revision that
-was read, so the group in use always exists. Reading creates nothing. Every coroutine raises DynamoError when the
+Invariants: the configuration is one inactive record in the jobs table, and every change is conditional on the revision
+that was read, so the group in use always exists. Reading creates nothing. Every coroutine raises DynamoError when the
 cluster does not respond.
 """
 
@@ -23,7 +23,7 @@ _CHANGE_ATTEMPTS_MAX: Final = 20
 
 @dataclass(frozen=True, slots=True)
 class ParameterGroup:
-    """The fields are stored under their names, which must not change."""
+    """A DAX parameter group. The field names are stored and must not change."""
 
     description: str = ""
     # None: the value in cluster.yaml applies.
@@ -38,7 +38,7 @@ class ParameterGroup:
         )
 
     def with_ttls(self, item_ttl_ms: int | None, query_ttl_ms: int | None) -> ParameterGroup:
-        """None leaves a TTL as it is."""
+        """Return a copy with new TTLs. None leaves a TTL unchanged."""
         return replace(
             self,
             item_ttl_ms=self.item_ttl_ms if item_ttl_ms is None else item_ttl_ms,
@@ -48,7 +48,7 @@ class ParameterGroup:
 
 @dataclass(frozen=True, slots=True)
 class Configuration:
-    """The fields are stored under their names, which must not change."""
+    """The settings that the management API can change. The field names are stored and must not change."""
 
     # By name, without the default group.
     groups: dict[str, ParameterGroup] = field(default_factory=dict)
@@ -59,11 +59,11 @@ class Configuration:
 
     @property
     def all_groups(self) -> dict[str, ParameterGroup]:
-        """By name, with the default group."""
+        """All groups by name, including the default group."""
         return {DEFAULT_GROUP: ParameterGroup("Default parameter group for dax1.0")} | self.groups
 
     def ttls(self, settings: DaxSettings) -> tuple[int, int]:
-        """Those of the group in use."""
+        """Return the item TTL and the query TTL of the group in use, in milliseconds."""
         return self.all_groups[self.group_in_use].ttls(settings)
 
 
@@ -79,12 +79,11 @@ def _configuration_of(record: Job | None) -> Configuration:
 
 
 async def read_configuration(jobs: JobTable) -> Configuration:
-    """The latest configuration."""
     return _configuration_of(await jobs.get(DAX_CONFIGURATION, _RECORD_ID))
 
 
 async def change_configuration(jobs: JobTable, change: Callable[[Configuration], Configuration]) -> Configuration:
-    """Apply `change`, which may refuse by raising, to the latest configuration, and return the result."""
+    """Apply `change` to the latest configuration, store the result and return it. `change` may raise to abort."""
     for _ in range(_CHANGE_ATTEMPTS_MAX):
         record = await jobs.get(DAX_CONFIGURATION, _RECORD_ID)
         changed = change(_configuration_of(record))
@@ -99,7 +98,7 @@ async def change_configuration(jobs: JobTable, change: Callable[[Configuration],
 
 
 async def forget_configuration(jobs: JobTable) -> bool:
-    """Go back to the configuration of a new cluster. Returns whether it had been changed."""
+    """Delete the stored configuration, which restores the defaults. Returns whether there was one."""
     record = await jobs.get(DAX_CONFIGURATION, _RECORD_ID)
     if record is not None:
         await jobs.discard(record)

@@ -24,7 +24,7 @@ ADVICE: Final = {
 
 
 async def _refuse(operation: str, control: Control, _region: str, request: Json) -> Json:
-    """A wrong name gets the error that AWS would give."""
+    """Raise the error for an unsupported operation. An invalid cluster or node name gets AWS's error instead."""
     dax = control.settings.dax
     if operation == "CreateCluster":
         if dax.nodes and request["ClusterName"].lower() == dax.name:

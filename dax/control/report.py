@@ -21,7 +21,7 @@ _SUMMED: Final = ("hits", "misses", "entries", "bytes", "bytes_max", "evictions"
 
 
 def dax_report(settings: ClusterSettings, replies: Replies) -> Json:
-    """A figure is None if no node has reported it. `replies` must have every cache node of the settings."""
+    """Build the report from `replies`, which must cover every cache node. A figure that no node reported is None."""
     running = [reply for reply in replies.values() if isinstance(reply, DaxStatus)]
     # A leader that is cut off may not know yet that it has been replaced.
     leading = [one for one in running if one.leader_id == one.node_id]
@@ -65,7 +65,7 @@ def _cache(caches: Sequence[DaxCacheStatus]) -> Json | None:
 
 
 def dax_problems(report: Json) -> Iterator[Problem]:
-    """The nodes that are not caching."""
+    """Yield a problem for each node that is not caching."""
     for node in report["nodes"]:
         if node["state"] != CACHING:
             state = "not responding" if node["reason"] == TIMED_OUT else node["state"]

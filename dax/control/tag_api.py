@@ -20,7 +20,7 @@ _VALUE_CHARACTERS_MAX: Final = 256
 
 
 def cluster_name_in(region: str, arn: str) -> str:
-    """Raises DynamoError unless this is the ARN of a cache cluster in `region`."""
+    """Return the cluster name in an ARN. Raises DynamoError unless it is a cache cluster's ARN in `region`."""
     if not arn.startswith(prefix := cache_arn(region, "")):
         raise DynamoError("InvalidARNFault", f"ResourceName must be the ARN of a cluster: {prefix}NAME")
     return arn.removeprefix(prefix)

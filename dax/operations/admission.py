@@ -1,8 +1,8 @@
 """Makes large requests wait while others hold too much memory.
 
 A request or a response can take hundreds of times its encoded size once it is decoded, so the limit on a connection's
-buffers does not cover it. Invariant: only a request that is not counted waits, so waiting cannot deadlock. The last
-request to be admitted may exceed the limit.
+buffers does not cover it. Invariant: a request waits only while it holds no counted memory, so waiting cannot deadlock.
+The last request to be admitted may exceed the limit.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ HELD_BYTES_MAX: Final = 256 * 1024 * 1024
 # A request that needs less is neither counted nor delayed.
 LARGE_BYTES_MIN: Final = 4 * 1024 * 1024
 WAIT_S_MAX: Final = 10.0
-# A dictionary, its content, and their copies as CBOR items and as JSON.
+# The memory per attribute value: a dict, its content, and their copies as CBOR items and as JSON.
 _VALUE_BYTES: Final = 350
 _NO_MEMORY: Final = "This cache node is busy with large requests. The request had no effect"
 
@@ -30,7 +30,7 @@ def decoded_bytes(values: int, encoded_bytes: int) -> int:
 
 
 class Admission:
-    """The memory that the large requests of one node hold. They are admitted in the order of their arrival."""
+    """Counts the memory that a node's large requests hold, and admits them in order of arrival."""
 
     def __init__(self, bytes_max: int = HELD_BYTES_MAX) -> None:
         self.held_bytes = 0
@@ -40,7 +40,7 @@ class Admission:
 
     @contextmanager
     def claim(self) -> Iterator[Claim]:
-        """The share of one request, which is released at the end of the block."""
+        """Yield a Claim for one request, and release its memory at the end of the block."""
         claim = Claim(self)
         try:
             yield claim
@@ -48,7 +48,7 @@ class Admission:
             claim.shrink_to(0)
 
     async def wait_for_room(self) -> None:
-        """Raises a 503 after WAIT_S_MAX."""
+        """Wait until the held memory is below the limit. Raises a 503 after WAIT_S_MAX."""
         try:
             async with asyncio.timeout(WAIT_S_MAX), self._queue:
                 while self.held_bytes >= self._bytes_max:
@@ -63,14 +63,12 @@ class Admission:
 
 
 class Claim:
-    """The memory of one request."""
-
     def __init__(self, admission: Admission) -> None:
         self._admission = admission
         self._held_bytes = 0
 
     async def add(self, size_bytes: int) -> None:
-        """Call it before the memory is allocated, and before the request has changed anything. Raises a 503."""
+        """Reserve memory before allocating it. May wait and raise a 503, so call it before changing anything."""
         if size_bytes < LARGE_BYTES_MIN:
             return
         if not self._held_bytes:

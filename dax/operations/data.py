@@ -17,7 +17,7 @@ from runtime.threads import RunBlocking
 
 
 class DataOperations:
-    """Query and Scan have a cache of their own: see dax.operations.queries."""
+    """Runs the operations that use the item cache. Query and Scan are in dax.operations.queries."""
 
     def __init__(
         self, node: CacheNode, tables: Tables, lists: AttributeLists, offload: RunBlocking = run_inline
@@ -36,5 +36,5 @@ class DataOperations:
         }
 
     async def run(self, call: TableCall) -> Json:
-        """The response, in which cached items without a projection are EncodedItems. Raises DynamoError."""
+        """Run a call. In the response, cached items without a projection are EncodedItems. Raises DynamoError."""
         return await retrying_replaced(partial(self._runs[call.operation], call))

@@ -24,11 +24,11 @@ from runtime.threads import RunBlocking
 
 @dataclass(frozen=True, slots=True)
 class Loaded:
-    """What a miss read from the table."""
+    """The result of reading a cache miss from the table."""
 
     item: Item | None
     size_bytes: int
-    # None if it was not encoded for the cache.
+    # The cache value, or None if the item was not encoded for the cache.
     value: bytes | None
 
 
@@ -62,13 +62,13 @@ class ItemCache:
         return {**reading.found, **loaded}
 
     async def fill(self, keys: Sequence[ItemKey]) -> None:
-        """Cache the items that a write has changed. Raises as `read` does."""
+        """Read just-written items into the cache. Raises TableReplaced and DynamoError."""
         async with self._node.reading([key.cache_key for key in keys], is_counted=False) as reading:
             if missing := [key for key in keys if key.cache_key not in reading.found]:
                 reading.loaded = _values_of(await self._load(missing, is_strong=True))
 
     async def values_of(self, keys: Sequence[ItemKey], items: Mapping[bytes, Item | None]) -> dict[bytes, bytes]:
-        """The cache values of these items, by cache key. There are none if an attribute list cannot be stored."""
+        """Encode items as cache values, by cache key. The result is empty if an attribute list cannot be stored."""
         return await self._encode(keys, items, work_bytes(list(items.values())))
 
     async def _encode(
@@ -85,7 +85,7 @@ class ItemCache:
         try:
             items = await self._tables.load(keys, is_strong=is_strong)
         finally:
-            # Neither an item nor an error of a table that the caller was not authorized for may reach it.
+            # The caller was not authorized for a recreated table, so it must not see that table's items or errors.
             if any(is_replaced(self._tables, key.table) for key in keys):
                 raise TableReplaced
         size_bytes = work_bytes(list(items.values()))

@@ -1,7 +1,7 @@
-"""From a frame of the DAX protocol to its reply: the ten data methods and the three that define names.
+"""Runs the ten data methods and the three define methods of the DAX protocol, from a frame to its reply.
 
-Called by dax.serving, which has authenticated the caller and checked its `dax:` permission. Invariant: a write that
-has begun runs to its end, even if its client disconnects.
+Called by dax.serving, which has authenticated the caller and checked its `dax:` permission. Invariant: a write that has
+begun runs to its end, even if its client disconnects.
 """
 
 from __future__ import annotations
@@ -68,19 +68,19 @@ class Methods:
         self._offload = offload
 
     def hit_prefix(self, table_name: str, caller: Caller, region: str) -> bytes | None:
-        """The prefix of a table's cache keys, if this caller may get any of its items without further checks.
+        """Return the prefix of a table's cache keys, if the caller may get any of its items without further checks.
 
-        It is valid until the copy of the catalog changes. None means that the request must take `run`.
+        The result is valid until the local catalog changes. None means that the request must go through `run`.
         """
         table = self._tables.authorized_table(TableCall("GetItem", {"TableName": table_name}, caller, region))
         return None if table is None else item_prefix(table)
 
     async def run(self, frame: Frame, caller: Caller, region: str, user_agent: str = "") -> bytes:
-        """The reply to a successful request. `caller` accesses the tables. Raises DynamoError and ProtocolError."""
+        """Run a request, accessing tables as `caller`, and return its reply. Raises DynamoError and ProtocolError."""
         method, lists = frame.method, self.attribute_lists
         if method is Method.DEFINE_KEY_SCHEMA:
             name = session.table_name_of(frame)
-            # Clients keep a schema for a minute or more, so it should not be that of a table which has been replaced.
+            # Clients cache a schema for a minute or more, so avoid returning the schema of a replaced table.
             await self._tables.refresh()
             table = await self._tables.find("DescribeTable", name, region)
             return session.key_schema_reply(key_attributes_of(table.key_schema))
@@ -110,7 +110,7 @@ class Methods:
         call = TableCall(method.value, request, caller, region, claim)
 
         async def encode(response: Json) -> bytes:
-            # The items may be those of a new table with other keys.
+            # If a table was recreated, the items may have a different key schema.
             if any(is_replaced(self._tables, table) for table in tables.values()):
                 raise TableReplaced
             return await self._encode(decoded, schemas, response)
@@ -124,7 +124,7 @@ class Methods:
             try:
                 return await work
             except Exception as error:
-                # The owner would stop the process for a task that raises.
+                # The TaskOwner stops the process if a task raises.
                 return error
 
         result: bytes | Exception = await asyncio.shield(self._tasks.start("dax-write", outcome()))
@@ -148,7 +148,7 @@ class Methods:
             raise internal_server_error(f"The write was applied, but its response failed: {error.message}") from error
 
     async def _with_reasons(self, error: DynamoError, decoded: Call, schemas: _Schemas) -> DynamoError:
-        """The error with the old items of its reasons, or without them if their attribute lists cannot be stored."""
+        """Add the encoded cancellation reasons to `error`, unless their items' attribute lists cannot be stored."""
         size_bytes = sum(map(len, error.members.values()))
         with suppress(DynamoError):
             cancellation = await run_sized(self._offload, size_bytes, Cancellation, decoded, error, schemas)
@@ -171,7 +171,7 @@ def methods_of(
     tasks: TaskOwner,
     memory: MemoryBudget,
 ) -> Methods:
-    """The methods of a cache node. `operations` is its router core as clients see it (`reject_remote_regions`)."""
+    """Build the Methods of a cache node. `operations` is its router core, wrapped by `reject_remote_regions`."""
     settings, offload = cluster.settings, cluster.offload
     tables = RouterTables(cluster.services, operations, cluster.confirm, reaches_majority, settings.regions, offload)
     lists = AttributeLists(StoredLists(cluster.jobs, cluster.client), settings.dax.attribute_lists_max)

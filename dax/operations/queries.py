@@ -21,7 +21,7 @@ _IGNORED: Final = ("TableName", "ReturnConsumedCapacity")
 
 
 def query_key(table: TableInfo, call: TableCall) -> bytes:
-    """The cache key of a checked request. An index that is created again has a new id."""
+    """Return the cache key of a validated request. It includes the index id, so a recreated index starts uncached."""
     request = call.request
     index = table.index(request["IndexName"]) if "IndexName" in request else None
     parameters = {
@@ -37,7 +37,7 @@ class QueryCache:
         self._tables = tables
 
     async def run(self, call: TableCall, encode: Callable[[Json], Awaitable[bytes]]) -> bytes:
-        """The reply, which `encode` makes from a response and which must not be empty. Raises DynamoError."""
+        """Return the cached reply, or run the call and `encode` a non-empty reply. Raises DynamoError."""
         if call.request.get("ConsistentRead") or not self._node.caches.queries.ttl_s:
             return await encode(await self._tables.run(call))
         table = (await self._tables.check(call))[call.request["TableName"]]

@@ -23,7 +23,7 @@ _Result = tuple[ItemKey, bytes | Loaded]
 
 
 class Reads:
-    """Coroutines raise DynamoError and TableReplaced. An unprojected item in a response may be an EncodedItem."""
+    """Cached reads. Coroutines raise DynamoError and TableReplaced. Unprojected items may be EncodedItems."""
 
     def __init__(self, cache: ItemCache, tables: Tables, lists: AttributeLists, offload: RunBlocking) -> None:
         self._cache = cache
@@ -45,7 +45,7 @@ class Reads:
         return response
 
     async def batch_get_item(self, call: TableCall) -> Json:
-        """Each key is a hit or a miss of its own. The tables with ConsistentRead are read first."""
+        """Run a BatchGetItem, looking up each key separately. Tables with ConsistentRead are read first, uncached."""
         tables = await self._tables.check(call)
         requested: Json = call.request["RequestItems"]
         strong = {name: asked for name, asked in requested.items() if asked.get("ConsistentRead")}
@@ -65,7 +65,7 @@ class Reads:
             results, unprocessed = [], []
             for key in of_table:
                 result = found.get(key.cache_key)
-                # As over HTTP, nothing follows the first item that does not fit.
+                # As over HTTP, the first item that does not fit and all later items are unprocessed.
                 bytes_left -= 0 if result is None else _size_of(key, result)
                 if result is None or bytes_left < 0:
                     unprocessed.append(key.attributes)
@@ -89,7 +89,7 @@ class Reads:
 
 
 def _size_of(key: ItemKey, result: bytes | Loaded) -> int:
-    """A hit counts with its encoded size, which is known without decoding it."""
+    """Return an item's size. For a hit this is the encoded size, which is known without decoding."""
     if isinstance(result, Loaded):
         return result.size_bytes
     return len(key.key_bytes) + len(result) if result else 0
@@ -117,6 +117,6 @@ def _projected(asked: Json, results: Sequence[_Result], lists: Mapping[int, Name
 
 
 def _capacity(request: Json, table_name: str, results: Sequence[_Result]) -> Json | None:
-    """Hits are free. A miss costs what it does on AWS, an eventually consistent read."""
+    """Return the ConsumedCapacity. As on AWS, hits are free and a miss costs an eventually consistent read."""
     units = sum(read_units(result.size_bytes, consistent=False) for _, result in results if isinstance(result, Loaded))
     return consumed_capacity_json(request.get("ReturnConsumedCapacity"), table_name, units) if units else None

@@ -1,7 +1,7 @@
-"""The database as a cache node reaches it: through the router core in its own process.
+"""A cache node's access to the database, through the router core in its own process.
 
-Invariants: requests are checked by the router's own operations, so errors and their order equal those over HTTP. A
-request that differs from the client's is never authorized in its place.
+Invariants: requests are checked by the router's own operations, so errors and their order are the same as over HTTP.
+Authorization always sees the client's original request, never a rewritten one.
 """
 
 from __future__ import annotations
@@ -43,9 +43,8 @@ class _DiscardingPort:
     """A SubmitPort that sends nothing."""
 
     def submit(self, pending: Pending) -> None:
-        """Drop the operation."""
         if isinstance(pending, BatchPart):
-            # A batch and its parts refer to each other until all parts have ended, and these never do.
+            # Break the reference cycle between a batch and its parts, which would last because they never finish.
             pending.batch.parts = []
 
     def new_deadline_s(self) -> float:
@@ -56,10 +55,10 @@ class _DiscardingPort:
 
 
 class _DryCall(AwaitedCall):
-    """A call that may be run in a thread, because it ignores its response."""
+    """A call for a dry run. It ignores its response, so it is safe to run in a thread."""
 
     def succeed(self, body: bytes) -> None:
-        """Ignore it."""
+        """Discard the response."""
 
 
 def _router_call(call: TableCall, kind: type[AwaitedCall] = AwaitedCall) -> AwaitedCall:
@@ -91,7 +90,7 @@ class RouterTables:
         regions: RegionSettings,
         offload: RunBlocking = run_inline,
     ) -> None:
-        """`operations` refuses the other clusters' `regions`. `confirm` reads the catalog strongly."""
+        """`operations` must reject other clusters' regions. `confirm` refreshes the catalog with a strong read."""
         self._services = services
         port = _DiscardingPort()
         self._dry_services = replace(
@@ -111,9 +110,10 @@ class RouterTables:
         return self._services.copy.tables.find(table.region, table.name)
 
     def authorized_table(self, call: TableCall) -> TableInfo | None:
-        """The table of a single-table call, if the caller may run this operation on it whatever the request says.
+        """Return the table of a single-table call, if the caller may run the operation with any parameters.
 
-        It is None until a call has been authorized with the current catalog. The answer holds until that changes.
+        Returns None until a call has been authorized with the current catalog. The result holds until the catalog
+        changes.
         """
         tables, caller, name = self._services.copy.tables, call.caller, call.request["TableName"]
         if call.region == SYSTEM_REGION or call.region in self._other_regions or caller.recording is not None:
@@ -144,7 +144,7 @@ class RouterTables:
 
     async def _check_region(self, region: str) -> None:
         if region == SYSTEM_REGION or region in self._other_regions:
-            # Any operation gets the refusal.
+            # Run an arbitrary operation, to raise the usual error for this region.
             await self.run(TableCall("DescribeLimits", {}, UNRESTRICTED, region))
 
     async def check(self, call: TableCall) -> Mapping[str, TableInfo]:
@@ -158,7 +158,7 @@ class RouterTables:
                 await self._confirm()
                 dry.catalog_confirmed = True
                 continue
-            # While a thread checks, a table can be replaced between its authorization and its lookup.
+            # During a check in a thread, a table can be replaced between its authorization and its lookup.
             if all(before.by_id.get(table.table_id) is table for table in tables.values()):
                 return tables
         raise service_unavailable()
@@ -214,7 +214,7 @@ class RouterTables:
             return await self.run(call)
         try:
             self._services.authorize(call.operation, made, call.request)
-            # The table is looked up in the same turn of the event loop. The router must not retry with a newer one.
+            # Authorization and lookup happen in one turn of the event loop. Do not retry with a newer catalog.
             made.catalog_confirmed = True
             self._services.run_native(call.operation, made, rewritten.request)
             return await self._response(made, began_s)
@@ -226,7 +226,7 @@ class RouterTables:
             return await self.run(call)
 
     async def load(self, keys: Sequence[ItemKey], *, is_strong: bool) -> dict[bytes, Item | None]:
-        """Without a majority, a strong read fails at once instead of waiting for its timeout."""
+        """Read whole items. Without a majority, a strong read fails at once instead of waiting for its timeout."""
         if is_strong and not self._reaches_majority():
             raise service_unavailable()
         first = keys[0]

@@ -22,7 +22,7 @@ async def run_inline(work: Callable[..., T], /, *arguments: Any) -> T:
 
 
 async def run_sized(offload: RunBlocking, size_bytes: int, work: Callable[..., T], /, *arguments: Any) -> T:
-    """The result of `work`, whose input would have about this size in the protocol."""
+    """Run `work`, in a thread if `size_bytes`, the approximate encoded size of its input, is large."""
     return await offload(work, *arguments) if size_bytes > INLINE_BYTES_MAX else work(*arguments)
 
 
@@ -32,5 +32,5 @@ def json_bytes(value: object) -> int:
 
 
 def work_bytes(value: object) -> int:
-    """The size that `run_sized` takes, for a value in DynamoDB JSON."""
+    """Estimate the `size_bytes` argument of `run_sized` for a value in DynamoDB JSON."""
     return json_bytes(value) // JSON_EXPANSION

@@ -1,4 +1,4 @@
-"""What the data operations need of the database, and the keys under which they cache its items."""
+"""The database interface of the data operations, and the cache keys of items."""
 
 from __future__ import annotations
 
@@ -28,20 +28,18 @@ class TableReplaced(Exception):
 
 @dataclass(frozen=True, slots=True)
 class TableCall:
-    """A DynamoDB request as the client meant it."""
+    """A client's request, translated to DynamoDB JSON."""
 
     operation: str
     request: Json
     caller: Caller
     region: str
-    # For a read: the memory of its response is added to this.
+    # For a read: the claim against which the memory of the response is counted.
     claim: Claim | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class ItemKey:
-    """One item of one table."""
-
     table: TableInfo
     attributes: Item
     cache_key: bytes
@@ -58,7 +56,7 @@ def item_prefix(table: TableInfo) -> bytes:
 
 
 def item_key(table: TableInfo, attributes: Item) -> ItemKey:
-    """`attributes` is a canonical key or item that fits the table."""
+    """Build the ItemKey for `attributes`, a canonical key or item that matches the table's key schema."""
     schema = table.key_schema
     key = schema.key_of_item(attributes)
     return ItemKey(table, key, item_prefix(table) + encode_key(key_attributes_of(schema), key))
@@ -68,9 +66,9 @@ class Tables(Protocol):
     """The database. Coroutines raise DynamoError."""
 
     async def check(self, call: TableCall) -> Mapping[str, TableInfo]:
-        """Raise what a router would raise before it reads or writes, and make the request's values canonical.
+        """Validate and authorize a request as a router would, and canonicalize its values in place.
 
-        Returns the tables that the caller was authorized for, by the names that the request gives them.
+        Returns the tables that the caller was authorized for, keyed by their names in the request.
         """
         ...
 
@@ -79,13 +77,13 @@ class Tables(Protocol):
         ...
 
     async def update_returning_item(self, call: TableCall) -> Json:
-        """Authorize a checked UpdateItem as it is, but run it with the ReturnValues ALL_NEW if possible."""
+        """Run a checked UpdateItem with ReturnValues ALL_NEW if possible, but authorize the original request."""
         ...
 
     async def load(self, keys: Sequence[ItemKey], *, is_strong: bool) -> dict[bytes, Item | None]:
-        """Read whole items without authorization, by the names of their tables. Returns them by cache key.
+        """Read whole items without authorization, addressing tables by name. Returns the items by cache key.
 
-        None means that there is no such item. Keys that a BatchGetItem would leave unprocessed are left out.
+        None means that there is no such item. Keys that a BatchGetItem would leave unprocessed are omitted.
         """
         ...
 
@@ -95,7 +93,7 @@ class Tables(Protocol):
 
 
 def is_replaced(tables: Tables, table: TableInfo) -> bool:
-    """False proves that all earlier requests for this name went to this table, because ids are never reused."""
+    """Whether the table was deleted or recreated. Ids are never reused, so if not, earlier requests went to it."""
     current = tables.current(table)
     return current is None or current.table_id != table.table_id
 

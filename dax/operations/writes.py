@@ -90,12 +90,12 @@ class Writes:
             return await self._tables.run(call)
         async with self._writing(changes) as writing:
             response = await self._tables.run(call)
-            # Not even the items of puts are known: a request that repeats a token succeeds without writing.
+            # Even a put's item is unknown, because a retry with the same token succeeds without writing.
             writing.written = dict.fromkeys(change.key.cache_key for change in changes)
         return response
 
     async def batch_write_item(self, call: TableCall) -> Json:
-        """Unprocessed items are retried here, because clients lose their keys when they decode them."""
+        """Run a BatchWriteItem and retry unprocessed items, whose keys the clients lose when decoding a reply."""
         response = await self._write_batch(call)
         for pause_s in BATCH_RETRY_PAUSES_S:
             if not (unprocessed := response["UnprocessedItems"]):
@@ -138,7 +138,7 @@ class Writes:
 
     @asynccontextmanager
     async def _writing(self, changes: Sequence[_Change]) -> AsyncIterator[Writing]:
-        """`CacheNode.writing`, followed by what it leaves to its caller."""
+        """Wrap `CacheNode.writing`. Afterwards, invalidate keys in recreated tables and refill uncached keys."""
         try:
             async with self._node.writing([key.cache_key for key, _ in changes]) as writing:
                 yield writing
@@ -153,11 +153,11 @@ class Writes:
                     await self._cache.fill(uncached)
 
     async def _invalidate_successors(self, changes: Sequence[_Change], *, is_in_doubt: bool) -> None:
-        """If a table has been recreated since the check, the router may have written to the new one."""
+        """Invalidate the written keys in any table recreated since the check, which may have received the write."""
         if not (keys := list(self._successor_keys(changes))):
             return
         if is_in_doubt:
-            # Keys that end without a result are not cached while the write can still arrive.
+            # An empty `writing` block puts the keys in doubt, so they are not cached while the write may still arrive.
             with suppress(DynamoError):
                 async with self._node.writing(keys):
                     pass
@@ -174,7 +174,7 @@ class Writes:
 
 
 def _merge_batch(response: Json, later: Json) -> None:
-    """Add the response to a retry to that of the whole batch."""
+    """Merge the response of a retry into the response of the whole batch."""
     response["UnprocessedItems"] = later["UnprocessedItems"]
     for consumed in later.get("ConsumedCapacity", ()):
         listed = response.setdefault("ConsumedCapacity", [])

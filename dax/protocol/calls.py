@@ -1,6 +1,7 @@
-"""Reads the arguments of a data request, as far as that is possible without key schemas and attribute lists.
+"""Parses the arguments of a data request, as far as that is possible without key schemas and attribute lists.
 
-The result says which of these the caller must look up. It also keeps what the reply depends on, such as projections.
+The result lists the schemas and lists that the caller must look up, and keeps what the reply needs, such as
+projections.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ _TRANSACTION_ACTIONS: Final = {2: "Put", 7: "Delete", 9: "Update", 12: "Conditio
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Part:
-    """What a request asks of one table: all of a simple request, one table of a batch, or one transaction action."""
+    """The part of a request for one table: a whole simple request, one table of a batch, or one transaction action."""
 
     table: str
     # Key bytes, each with the bytes of the item to put or None. Query and Scan have none.
@@ -69,7 +70,7 @@ def decode_call(frame: Frame, user_agent: str = "") -> Call:
 
 
 def _only_part(method: Method, arguments: list[Any], members: dict[str, Any]) -> Part:
-    """The part of a request on one table. The parameters that are still bytes move into it from `members`."""
+    """Build the Part of a single-table request. Moves the still encoded parameters out of `members`."""
     expressions = {name: members.pop(name) for name in _OPTIONAL_EXPRESSIONS if name in members}
     entries: list[tuple[bytes, bytes | None]] = []
     if method is Method.QUERY:
@@ -140,7 +141,7 @@ def _transact_write_parts(arguments: list[Any]) -> list[Part]:
 
 
 def _rows(columns: list[Any]) -> list[tuple[Any, ...]]:
-    """The actions of a transaction, which is sent as one array for each field. A null array stands for nulls."""
+    """Transpose a transaction's arguments, one array per field, into one row per action. A null array is all nulls."""
     count = len(expect(columns[0], list, "an argument of a transaction"))
     _check_count(count)
     filled = [[None] * count if column is None else column for column in columns]

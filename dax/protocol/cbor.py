@@ -1,6 +1,6 @@
 """Decodes and encodes sequences of CBOR items with cbor2, and checks the types of decoded items.
 
-Invariant: cbor2 decodes only bytes that the scanner has accepted, and its errors leave as ProtocolError.
+Invariant: cbor2 decodes only bytes that the scanner has accepted, and its errors are raised as ProtocolError.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ def _keeper(tag: int) -> Any:
     return lambda content, _is_immutable: Tagged(tag, content)
 
 
-# Decimals are among them because cbor2 would build a Decimal from a mantissa of any size.
+# Decimals also stay Tagged, because cbor2 would build a Decimal from a mantissa of any size.
 _TAG_DECODERS: Final = {tag: _keeper(tag) for tag in (DECIMAL_TAG, LIST_INDEX_TAG, *SET_TAGS.values())}
 
 
@@ -63,7 +63,6 @@ class Decoder:
         return ITEMS_MAX - self._items_left
 
     def sequence(self, data: bytes) -> list[Any]:
-        """All items in `data`."""
         array = b"".join((_OPEN_ARRAY, data, _BREAK))
         if self._end_of_first(array) != len(array):
             raise ProtocolError("invalid CBOR: unexpected break")
@@ -97,20 +96,20 @@ def decode_scanned(data: bytes) -> list[Any]:
 
 
 def encode_sequence(items: Sequence[Any]) -> bytes:
-    """The items one after the other, with the shortest heads and definite lengths."""
+    """Encode items as a CBOR sequence, with the shortest heads and definite lengths."""
     array = cbor2.dumps(items)
     return array[read_head(array, 0)[2] :]
 
 
 def expect(item: object, kind: type[T], what: str) -> T:
-    """`item`, which must have exactly this type."""
+    """Return `item` if it has exactly the type `kind`. Otherwise, raise a ProtocolError that names `what`."""
     if type(item) is not kind:
         raise ProtocolError(f"{what} must be {_TYPE_NAMES[kind]}")
     return item
 
 
 def optional(item: object, kind: type[T], what: str) -> T | None:
-    """`item`, which must be null or have exactly this type."""
+    """Like `expect`, but also accepts None."""
     return None if item is None else expect(item, kind, what)
 
 

@@ -18,7 +18,7 @@ _INDEXES: Final = {"GlobalSecondaryIndexes": 6, "LocalSecondaryIndexes": 7}
 
 
 def capacity_bytes(consumed: Mapping[str, Any]) -> bytes:
-    """The capacity that a request other than a transaction consumed in one table."""
+    """Encode the capacity that a non-transactional request consumed in one table."""
     table = _total(consumed["Table"]) if "Table" in consumed else None
     indexes = [
         {name: _total(units) for name, units in consumed[kind].items()} if kind in consumed else None

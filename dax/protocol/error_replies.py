@@ -55,7 +55,7 @@ _CODES: Final[dict[str, tuple[int, ...]]] = {
     "IdempotentParameterMismatchException": (*_DYNAMODB_ERROR, 60),
     "RequestLimitExceeded": (*_DYNAMODB_ERROR, 61),
 }
-# Ends with a number that no client knows, so that they use the name. Python fails on a path that ends early.
+# Ends with a code that no client knows, so clients use the error's name. The Python client fails on a shorter path.
 _OTHER_ERROR: Final = (*_DYNAMODB_ERROR, 0)
 # Nothing was written, and the SDKs retry these although their status is 400.
 _TRANSIENT_ERRORS: Final = frozenset({"ReplicatedWriteConflictException", "TransactionInProgressException"})
@@ -65,7 +65,7 @@ _ARRAY_OF_FOUR: Final = b"\x84"
 
 
 class Cancellation:
-    """The reasons of a cancelled transaction, with the items that its failed conditions asked for."""
+    """The reasons of a cancelled transaction, with the items that its failed conditions return."""
 
     def __init__(self, call: Call, error: DynamoError, schemas: Mapping[str, KeyAttributes]) -> None:
         self._pending = PendingItems()
@@ -76,7 +76,7 @@ class Cancellation:
             self._fields += [reason["Code"], reason.get("Message"), item]
 
     def encode(self, list_ids: ListIds) -> bytes:
-        """The `reasons` for `error_reply`, given an id for each of `attribute_lists`."""
+        """Encode the `reasons` argument of `error_reply`, given an id for each of `attribute_lists`."""
         return self._pending.encode(self._fields, list_ids)
 
 
@@ -88,7 +88,7 @@ def error_reply(
     The protocol has no place for the item of a failed condition outside a transaction, and no way to ask for it.
     """
     codes = _error_codes(error, user_agent=user_agent, is_write=is_write)
-    # Python retries the status 500 whatever the codes say, and could then apply an update twice.
+    # The Python client retries status 500 regardless of the codes, and could then apply an update twice.
     hides_status = error.status == 500 and codes[0] == _DO_NOT_RETRY
     details = [request_id, error.code, None if hides_status else error.status]
     if _REASONS not in error.members:
@@ -105,10 +105,9 @@ def unknown_method_reply(error: UnknownMethodError) -> bytes:
 
 
 def _error_codes(error: DynamoError, *, user_agent: str, is_write: bool) -> tuple[int, ...]:
-    """The numeric codes of an error for this client."""
     if error.code in _AUTHENTICATION_ERRORS:
         return _AUTHENTICATE_AGAIN
-    # Go reports an unknown path as "Unknown", but keeps the name of an error that has only a first code.
+    # The Go client reports an unknown path as "Unknown", but keeps the name of an error with only a first code.
     path = _CODES.get(error.code, () if user_agent.startswith(GO_USER_AGENT) else _OTHER_ERROR)
     if error.code in THROTTLING_CODES:
         return (_CLIENT_FAULT, *path)

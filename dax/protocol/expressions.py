@@ -1,8 +1,8 @@
-"""Prints the expression trees that clients compile back into DynamoDB's expression text.
+"""Converts the expression trees that clients send back into DynamoDB's expression text.
 
 Invariants: the text has the tree's operators and operands in the tree's order, and parentheses only where precedence
-needs them, so the way a client groups a chain of AND or OR leaves no trace. Faults that text can have, such as a
-misplaced function, are printed for the engine to report. Nothing recurses with the input.
+needs them, so it does not depend on how a client groups a chain of AND or OR. Errors that text can express, such as a
+misplaced function, are printed for the engine to report. No function recurses on the input.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ _PATH: Final = 18
 _SECTIONS: Final = {19: "SET", 20: "ADD", 21: "DELETE", 22: "REMOVE"}
 _ARITHMETIC: Final = {25: "+", 26: "-"}
 
-# The places where a node can stand. The first three are conditions, from the loosest binding to the tightest.
+# The syntactic positions of a node. The first three are in conditions, from the lowest precedence to the highest.
 _ALTERNATIVE: Final = 0
 _TERM: Final = 1
 _NEGATED: Final = 2
@@ -96,7 +96,7 @@ def _unpacked(compiled: bytes, parameter: str, decoder: Decoder) -> tuple[Any, l
     if parameter == PROJECTION:
         return _exactly(1, parts)[0], []
     tree, values = _exactly(2, parts)
-    # No text within the limit can name so many, and preparing them would take seconds.
+    # No expression within the size limit can use this many values, and preparing them would take seconds.
     if len(expect(values, list, "the values of an expression")) > EXPRESSION_BYTES_MAX:
         raise invalid_expression(parameter, "Expression size has exceeded the maximum allowed size;")
     return tree, values
@@ -125,7 +125,7 @@ def _tokens(steps: list[_Step], values: list[Token]) -> list[Token]:
 
 
 def _steps(opcode: int, operands: list[Any], place: int) -> list[_Step]:
-    """How a function or an operator is printed."""
+    """Return the steps that print a function or an operator."""
     if opcode in _FUNCTIONS and place != _TARGET:
         return [_FUNCTIONS[opcode], "(", *_listed(operands, _OPERAND), ")"]
     if opcode in _ARITHMETIC and place == _ASSIGNED:

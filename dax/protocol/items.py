@@ -17,7 +17,7 @@ from dax.protocol.values import cbor_value, json_value
 from dynamo.errors import validation
 from dynamo.values import Item
 
-# Clients know this id and never ask for it.
+# The id of the empty list. Clients have it built in and never request it.
 EMPTY_LIST_ID: Final = 1
 
 
@@ -33,7 +33,7 @@ def encode_item(list_id: int, names: Sequence[str], item: Item) -> bytes:
 
 
 def encode_updated(list_id: int, names: Sequence[str], attributes: Item) -> bytes:
-    """The attributes that UPDATED_OLD or UPDATED_NEW returns: a map by position in the attribute list."""
+    """Encode the attributes for UPDATED_OLD or UPDATED_NEW, as a map keyed by position in the attribute list."""
     return encode_sequence([list_id, {position: cbor_value(attributes[name]) for position, name in enumerate(names)}])
 
 

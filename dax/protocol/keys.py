@@ -29,14 +29,13 @@ _INVALID_NUMBER: Final = b"\xff"
 
 
 def key_attributes_of(schema: KeySchema) -> KeyAttributes:
-    """The key schema of a table in the form that this package takes."""
     return tuple([(attribute.name, attribute.type) for attribute in schema.attributes])
 
 
 def decode_key(schema: KeyAttributes, key_bytes: bytes, decoder: Decoder | None = None) -> Item:
-    """The key attributes in `key_bytes`.
+    """Decode the key attributes in `key_bytes`.
 
-    Raises ValidationException if they do not fit the schema. A correct client sends such bytes when it remembers the
+    Raises ValidationException if they do not match the schema. A correct client sends such bytes if it has cached the
     schema of an earlier table with the same name.
     """
     name, kind = schema[0]

@@ -13,13 +13,13 @@ REQUEST_BYTES_MAX: Final = 16 * 1024 * 1024
 SESSION_BYTES_MAX: Final = 16 * 1024
 UNAUTHENTICATED_BYTES_MAX: Final = SESSION_BYTES_MAX
 HELLO_BYTES_MAX: Final = 4096
-# The names of a valid item take less, even with a CBOR head for each. A longer list is refused without being decoded.
+# The attribute names of a valid item are smaller, even with CBOR heads. A longer list is rejected without decoding.
 ATTRIBUTE_LIST_BYTES_MAX: Final = 1024 * 1024
 # A request of this size is decoded within a few milliseconds. Callers decode larger ones in a thread.
 INLINE_BYTES_MAX: Final = 8 * 1024
 
-# CBOR items in the arguments of a request, and again in all the byte strings among them that contain CBOR. This bounds
-# memory: an item of one byte becomes a dictionary. The largest HTTP request holds about as many values.
+# The limit on CBOR items in a request's arguments. It applies again to the total in their nested byte strings. It
+# bounds memory, because a one-byte item becomes a dict. The largest HTTP request holds about as many values.
 ITEMS_MAX: Final = 2 * 1024 * 1024
 # The reader scans this many items in a few milliseconds.
 SCAN_STEP_ITEMS: Final = 8192

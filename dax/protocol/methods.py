@@ -30,7 +30,7 @@ class Method(Enum):
 
 SERVICE_ID: Final = 1
 
-# How the user agents start of the clients that need special treatment.
+# The user agent prefixes of the clients that need special handling.
 GO_USER_AGENT: Final = "DaxGo"
 GO_V2_USER_AGENT: Final = "DaxGoV2Client"
 PYTHON_USER_AGENT: Final = "DaxPythonClient"

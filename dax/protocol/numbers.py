@@ -23,7 +23,7 @@ def number_text(item: object) -> str:
     if type(item) is int:
         return integer_text(item)
     if type(item) is float:
-        # JavaScript sends a float only if the shortest text of that float is what the user wrote.
+        # The JavaScript client sends a float only if its shortest text is what the user wrote.
         return canonical_if_valid(repr(item))
     if type(item) is not Tagged or item.tag != DECIMAL_TAG:
         raise ProtocolError("expected a number")
@@ -34,7 +34,6 @@ def number_text(item: object) -> str:
 
 
 def integer_text(item: object) -> str:
-    """The digits of a decoded integer."""
     integer = expect(item, int, "an exponent, mantissa or index")
     if integer.bit_length() > NUMBER_BITS_MAX:
         raise ProtocolError(f"an integer has more than {NUMBER_BITS_MAX} bits")
@@ -42,7 +41,7 @@ def integer_text(item: object) -> str:
 
 
 def canonical_if_valid(text: str) -> str:
-    """The canonical form of a number. An invalid one is unchanged, because the wording of its error is the engine's."""
+    """Return a number's canonical form. An invalid number is returned unchanged, for the engine to reject."""
     try:
         return normalize(text)
     except DynamoError:
@@ -50,7 +49,7 @@ def canonical_if_valid(text: str) -> str:
 
 
 def number_item(text: str) -> Any:
-    """What cbor2 encodes for a canonical number.
+    """Convert a canonical number to the object that cbor2 should encode.
 
     Whole numbers are integers with all their digits: the Python client would show a positive exponent as `1E+2`.
     """

@@ -106,8 +106,8 @@ def parameter(name: str, item: object) -> dict[str, Any]:
 
 
 def _chosen_select(sent: str | None, user_agent: str) -> str | None:
-    """The Select that the client's caller chose."""
-    # Version 2 of the Go client omits ALL_ATTRIBUTES, and sends it when its caller chose nothing.
+    """Return the Select that the application passed to the client."""
+    # Version 2 of the Go client omits an explicit ALL_ATTRIBUTES, and sends it when the application chose nothing.
     if user_agent.startswith(GO_V2_USER_AGENT) and sent in (None, "ALL_ATTRIBUTES"):
         return None if sent else "ALL_ATTRIBUTES"
     return sent

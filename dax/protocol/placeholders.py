@@ -45,7 +45,7 @@ class Placeholders:
         try:
             value = canonical_value(json_value(item), is_operand=True)
         except DynamoError:
-            # The engine reports it, in the wording of the operation.
+            # The engine reports the invalid value, with the operation's own message.
             value = json_value(item)
         identity = orjson.dumps(value).decode()
         return self._values.setdefault(identity, ((VALUE, identity), value))[0]
@@ -58,7 +58,7 @@ class Placeholders:
         values: dict[str, AttributeValue] = {}
         name_placeholders, value_placeholders = _placeholders(NAME), _placeholders(VALUE)
         unused = next(name_placeholders)
-        # The most frequent get the shortest placeholders. Ties stay in the order of their first use.
+        # The most frequent tokens get the shortest placeholders. Ties are in order of first use.
         for token, _ in uses.most_common():
             kind, content = token
             if kind == VALUE:

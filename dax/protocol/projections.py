@@ -1,7 +1,7 @@
-"""Encodes a projected item as the protocol wants it: the value at the end of each path, by the path's position.
+"""Encodes a projected item for the protocol: a map from each path's position to the value at that path.
 
-The engine returns a nested item in which the selected elements of a list have closed up, so their indexes are lost.
-The client closes them up in the same way. It is therefore enough to assign the elements, in order, to any indexes whose
+The engine returns a nested item in which the selected elements of a list are compacted, so their indexes are lost. The
+client compacts them in the same way. It is therefore enough to assign the elements, in order, to any indexes whose
 paths can hold them.
 """
 
@@ -18,7 +18,7 @@ _Leaves = list[tuple[int, AttributeValue]]
 
 
 class _Node:
-    """The paths with a common prefix. `position` is that of the path that ends here, or -1."""
+    """A node in the trie of paths. `position` is the position of the path that ends here, or -1."""
 
     __slots__ = ("elements", "members", "position")
 
@@ -43,16 +43,16 @@ class Projection:
             node.position = position
 
     def encode(self, item: Item) -> dict[int, Any]:
-        """What cbor2 encodes for an item that the engine has projected with these paths."""
+        """Convert an item that the engine has projected with these paths to the object that cbor2 should encode."""
         leaves = _leaves(self._root, {"M": item}) if item else []
         assert leaves is not None, "the item has parts that the projection does not name"
         return {position: cbor_value(value) for position, value in leaves}
 
 
 def _leaves(node: _Node, value: AttributeValue) -> _Leaves | None:
-    """The parts of `value` by path, or None if the paths below `node` cannot have selected it.
+    """Return the parts of `value` with their path positions, or None if the paths below `node` cannot select it.
 
-    Only a path that ends at an empty map or list selects it.
+    An empty map or list can be selected only by a path that ends at it.
     """
     if node.position >= 0:
         return [(node.position, value)]

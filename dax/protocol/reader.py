@@ -52,7 +52,6 @@ class RequestReader:
         return len(self._buffer)
 
     def feed(self, data: bytes | bytearray | memoryview) -> None:
-        """Append bytes from the connection."""
         self._buffer += data
 
     def next_frame(self, step_items: int = ITEMS_MAX + 1) -> Frame | None:

@@ -1,8 +1,8 @@
 """Turns DynamoDB JSON responses into the replies that clients read.
 
-A reply is built in two steps, because the ids of its attribute lists must be durable before a client sees them: the
-constructor collects the lists, the caller interns them, and `encode` writes the bytes. Invariant: a field without a
-value is left out. Clients crash or invent an item if it is null.
+A reply is built in two steps, because the ids of its attribute lists must be durable before a client sees them. The
+constructor collects the lists, and `encode` writes the bytes once the caller has their ids. Invariant: a field without
+a value is omitted, because null makes clients crash or invent an item.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ ListIds = Mapping[tuple[str, ...], int]
 
 @dataclass(frozen=True, slots=True)
 class EncodedItem:
-    """An item from the cache. It can replace an item that is not projected anywhere in a response."""
+    """An item from the cache, already encoded. A response may contain it in place of any unprojected item."""
 
     key: bytes
     item: bytes
@@ -71,7 +71,7 @@ class PendingItems:
         self.attribute_lists: set[tuple[str, ...]] = set()
 
     def add(self, schema: KeyAttributes, item: Item | EncodedItem, *, is_updated_part: bool = False) -> object:
-        """What stands for the item's bytes in a structure that is later passed to `encode`."""
+        """Return a placeholder for the item's bytes, to be put in a structure that is later passed to `encode`."""
         if isinstance(item, EncodedItem):
             return item.item
         names = attribute_names(schema, item)
@@ -80,7 +80,7 @@ class PendingItems:
         return _PendingItem(names, item, is_updated_part)
 
     def encode(self, structure: object, list_ids: ListIds) -> bytes:
-        """One CBOR item, given an id for each of `attribute_lists`."""
+        """Encode `structure` as one CBOR item, given an id for each of `attribute_lists`."""
 
         def write(encoder: cbor2.CBOREncoder, pending: _PendingItem) -> None:
             list_id = list_ids[pending.names] if pending.names else EMPTY_LIST_ID
@@ -172,13 +172,13 @@ class Reply:
         ]
 
     def _item(self, part: Part, item: Any) -> object:
-        """An item whose key the client knows from its request."""
+        """Prepare an item for encoding without its key, which the client has from its request."""
         if PROJECTION in part.expressions:
             return _projection(part).encode(item)
         return self._pending.add(self._schemas[part.table], item)
 
     def _items(self, part: Part, items: list[Any]) -> list[Any]:
-        """Projected items, or pairs of a key and an item."""
+        """Prepare items for encoding: as projections if there is one, or else as pairs of key and item."""
         if PROJECTION in part.expressions:
             projection = _projection(part)
             return [projection.encode(item) for item in items]

@@ -43,8 +43,6 @@ def json_request(
 
 
 class _Builder:
-    """Decodes the parts of one call."""
-
     def __init__(
         self, schemas: Mapping[str, KeyAttributes], lists: Mapping[int, Sequence[str]], decoder: Decoder
     ) -> None:
@@ -65,12 +63,10 @@ class _Builder:
         return request | expression_members(part.expressions, self._decoder) | part.members
 
     def batch_get(self, part: Part) -> Json:
-        """One table of a BatchGetItem."""
         keys = [self._key(part, key) for key, _ in part.entries]
         return {"Keys": keys, **expression_members(part.expressions, self._decoder), **part.members}
 
     def batch_write(self, part: Part) -> list[Json]:
-        """One table of a BatchWriteItem."""
         return [
             {"DeleteRequest" if item is None else "PutRequest": self._key_or_item(part, key, item)}
             for key, item in part.entries
@@ -88,7 +84,7 @@ class _Builder:
         self._name_characters += sum(map(len, attributes))
         if self._name_characters > REQUEST_BYTES_MAX:
             raise ProtocolError(f"the attribute names of the request's items exceed {REQUEST_BYTES_MAX} bytes")
-        # The client took another attribute for the key, so it has the schema of an earlier table with this name.
+        # The client used another attribute as the key, so it has the schema of an earlier table with this name.
         if any(name in attributes for name in key):
             raise schema_mismatch()
         return {"Item": key | attributes}

@@ -36,7 +36,7 @@ _UNTIL_BREAK: Final = -2
 
 
 def read_head(data: bytes | bytearray, at: int) -> tuple[int, int, int]:
-    """The major type, the argument and the end of the head at `at`. If it is incomplete, it ends beyond `data`."""
+    """Parse the CBOR head at `at` into its major type, argument and end. An incomplete head ends beyond `data`."""
     if at >= len(data):
         return UNSIGNED, 0, at + 1
     major, info = data[at] >> 5, data[at] & 31
@@ -51,7 +51,7 @@ def read_head(data: bytes | bytearray, at: int) -> tuple[int, int, int]:
 
 
 class Scanner:
-    """A scan over `count` consecutive items that can continue when more bytes arrive."""
+    """A resumable scan over `count` consecutive CBOR items."""
 
     __slots__ = ("_is_map", "_left", "_outer", "end", "items_left")
 
@@ -59,7 +59,7 @@ class Scanner:
         # Where the next head starts. It is beyond the data while a string is incomplete.
         self.end = start
         self.items_left = items_max
-        # The items that the innermost open container still lacks, and the same for the containers around it.
+        # The number of items still expected in the innermost open container. `_outer` has the enclosing containers.
         self._left = count
         self._is_map = False
         self._outer: list[tuple[int, bool]] = []

@@ -26,8 +26,6 @@ _LIST_ID_BITS_MAX: Final = 64
 
 @dataclass(frozen=True, slots=True)
 class Authorization:
-    """The arguments of authorizeConnection."""
-
     access_key_id: str
     signature: str = field(repr=False)
     string_to_sign: bytes
@@ -57,7 +55,6 @@ def user_agent_of(hello: Frame) -> str:
 
 
 def authorization_of(frame: Frame) -> Authorization:
-    """The arguments of authorizeConnection."""
     access_key_id, signature, string_to_sign, session_token, user_agent = decode_scanned(frame.payload)
     return Authorization(
         expect(access_key_id, str, "the access key id"),
@@ -74,7 +71,7 @@ def table_name_of(frame: Frame) -> str:
 
 
 def attribute_names_of(frame: Frame) -> tuple[str, ...]:
-    """The argument of defineAttributeListId, in the client's order. Raises ValidationException if no item has it."""
+    """Parse the names of defineAttributeListId, in order. Raises ValidationException if no item could have them."""
     if len(frame.payload) > ATTRIBUTE_LIST_BYTES_MAX:
         raise validation("Item size has exceeded the maximum allowed size")
     sent = expect(decode_scanned(frame.payload)[0], list, "an attribute list")
@@ -102,15 +99,12 @@ def endpoints_reply(endpoints: Sequence[Endpoint]) -> bytes:
 
 
 def key_schema_reply(schema: KeyAttributes) -> bytes:
-    """The reply to defineKeySchema."""
     return SUCCESS + cbor2.dumps(dict(schema))
 
 
 def attribute_list_id_reply(list_id: int) -> bytes:
-    """The reply to defineAttributeListId."""
     return SUCCESS + cbor2.dumps(list_id)
 
 
 def attribute_list_reply(names: Sequence[str]) -> bytes:
-    """The reply to defineAttributeList."""
     return SUCCESS + cbor2.dumps(list(names))

@@ -18,7 +18,7 @@ from dynamo.limits import NESTING_LEVELS_MAX
 from dynamo.values import AttributeValue, Item
 
 _SET_TYPES: Final = {tag: kind for kind, tag in SET_TAGS.items()}
-# The engine refuses a value at this level even in an operand, whatever it is. Cutting it off bounds the recursion.
+# The engine rejects any value nested this deep, even in an operand. Cutting it off here bounds the recursion.
 _CUT_OFF_LEVEL: Final = NESTING_LEVELS_MAX + 2
 
 
@@ -49,7 +49,7 @@ def json_map(members: dict[Any, Any], level: int = 1) -> Item:
 
 
 def cbor_value(value: AttributeValue) -> Any:
-    """What cbor2 encodes for a canonical attribute value."""
+    """Convert a canonical attribute value to the object that cbor2 should encode."""
     ((kind, content),) = value.items()
     if kind == "S" or kind == "BOOL":
         return content
@@ -71,7 +71,6 @@ def cbor_value(value: AttributeValue) -> Any:
 
 
 def base64_text(data: bytes) -> str:
-    """A binary value as DynamoDB JSON writes it."""
     return b2a_base64(data, newline=False).decode()
 
 

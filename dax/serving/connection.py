@@ -1,7 +1,7 @@
-"""One client connection: bytes in, one request at a time, replies in order.
+"""One client connection, which runs one request at a time and replies in order.
 
-Invariant: nothing that a client sends affects another connection, and dax.serving.limits bounds what it makes the node
-hold. A connection ends with FIN, not a reset, because the Python client retries only after the former.
+Invariant: nothing that a client sends affects another connection, and dax.serving.limits bounds the memory it can use.
+A connection ends with FIN, not a reset, because the Python client retries only after a FIN.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class _Timer:
         self._handle: asyncio.TimerHandle | None = None
 
     def start(self, seconds: float, expired: Callable[[], None]) -> None:
-        """Does nothing if the timer has already been started."""
+        """Start the timer, unless it has already been started."""
         if self._handle is None:
             self._handle = asyncio.get_running_loop().call_later(seconds, expired)
 
@@ -57,7 +57,7 @@ def _ip_of(transport: asyncio.BaseTransport, name: str) -> str:
 
 
 class DaxConnection(asyncio.Protocol):
-    """A stranger until it has sent hello and, on a cluster with an access file, a correct signature."""
+    """A client connection. It is untrusted until it sends hello and, if there is an access file, a valid signature."""
 
     def __init__(self, server: DaxServer) -> None:
         self._server = server
@@ -109,7 +109,7 @@ class DaxConnection(asyncio.Protocol):
             self._serve()
 
     def eof_received(self) -> bool:
-        """Requests that have arrived are still answered, except over TLS, which has no half-closed connections."""
+        """Keep serving the requests already received, except over TLS, which has no half-closed connections."""
         if self._is_ending or not self._transport.can_write_eof():
             return False
         self._has_eof = True
@@ -117,7 +117,7 @@ class DaxConnection(asyncio.Protocol):
         return True
 
     def pause_writing(self) -> None:
-        """The client does not read its replies, or not as fast as they are written."""
+        """Stop serving a client that reads its replies too slowly, and drop it if memory is short."""
         self._is_writing_paused, self._is_idle = True, False
         self._unread_bytes = self._transport.get_write_buffer_size()
         self._reply_timer.start(self._server.timeouts.reply_s, self._time_out)
@@ -140,7 +140,7 @@ class DaxConnection(asyncio.Protocol):
         self._serve()
 
     def drain(self) -> None:
-        """The node is stopping. Close after the reply to the request in progress."""
+        """Close the connection after the request in progress, because the node is stopping."""
         self._is_draining = True
         self._serve()
 
@@ -149,7 +149,7 @@ class DaxConnection(asyncio.Protocol):
         self._transport.abort()
 
     def _serve(self) -> None:
-        """Continue with whatever can be done now. Called after every event."""
+        """Process buffered requests, then update the timers and flow control. Called after every event."""
         self._next_turn.stop()
         is_waiting_for_input = False
         try:
@@ -173,7 +173,7 @@ class DaxConnection(asyncio.Protocol):
                 self._request_timer.start(self._server.timeouts.request_s, self._time_out)
 
     def _take_frames(self) -> bool:
-        """Returns whether more input is needed, as opposed to a reply or a turn of the loop. Raises ProtocolError."""
+        """Handle complete frames, and return whether the connection is now waiting for input. Raises ProtocolError."""
         for _ in range(FRAMES_PER_TURN_MAX):
             if self._is_running or self._is_writing_paused or self._is_ending or self._is_draining:
                 return False
@@ -257,7 +257,7 @@ class DaxConnection(asyncio.Protocol):
         elif isinstance(error, UnknownMethodError):
             self._drop("malformed", unknown_method_reply(error))
         else:
-            # A stranger's request may be too large only because its signature was refused.
+            # An unauthenticated request may be too large only because the client's signature was rejected.
             self._drop(
                 "malformed", self._error_reply(self._client.refusal() if self._is_stranger else malformed(error))
             )
@@ -285,7 +285,8 @@ class DaxConnection(asyncio.Protocol):
         self._stop_reading_requests()
         self._transport.close()
         timeouts = self._server.timeouts
-        # Closing waits until the client has read all replies and, over TLS, has confirmed. An idle client never does.
+        # Closing waits for the client to read all replies and to confirm a TLS shutdown, which an idle client never
+        # does.
         self._closing_timer.start(timeouts.closing_s if self._is_writing_paused else timeouts.linger_s, self.abort)
 
     def _stop_reading_requests(self) -> None:

@@ -24,7 +24,7 @@ Address = IPv4Address | IPv6Address
 
 
 def addresses_of(host: str) -> list[str]:
-    """Ask the system's resolver. Blocks, and raises OSError."""
+    """Resolve a host name with the system's resolver. Blocks, and raises OSError."""
     return [str(found[4][0]) for found in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)]
 
 
@@ -42,7 +42,7 @@ def _is_wildcard(host: str) -> bool:
 
 
 class Endpoints:
-    """`resolve` is `addresses_of` in a thread."""
+    """Lists the cache nodes for clients. `resolve` runs `addresses_of` in a thread."""
 
     def __init__(self, settings: DaxSettings, state: NodeState, resolve: Callable[[str], Awaitable[list[str]]]) -> None:
         self._nodes = settings.nodes
@@ -63,13 +63,13 @@ class Endpoints:
             await asyncio.sleep(RESOLVE_INTERVAL_S)
 
     async def resolve(self, node: CacheNodeSettings) -> None:
-        """Keeps the last address if the resolver fails. Prefers IPv4, as clients do."""
+        """Resolve a node's host name, preferring IPv4 as clients do. On failure, the last address is kept."""
         with suppress(OSError, UnicodeError):
             if found := [address for text in await self._resolve(node.host) if (address := _parse(text))]:
                 self._resolved[node.host] = min(found, key=lambda address: (address.version, address.packed))
 
     def listed(self, local_ip: str) -> list[Endpoint]:
-        """For a client that has connected to this node at `local_ip`."""
+        """Return the endpoints for a client that has connected to this node at `local_ip`."""
         state, local = self._state, _parse(local_ip)
         addresses = {
             node.id: address

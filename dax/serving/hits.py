@@ -1,6 +1,7 @@
-"""The fast path: a getItem for a whole item, answered from the item cache without a task or a CBOR decoder.
+"""The fast path: a getItem for a whole item, served from the item cache without a task or a CBOR decoder.
 
-Invariant: this only answers, and only what the general path would answer. Everything else goes there, also all errors.
+Invariant: this path returns only replies that the general path would return too. All other requests, including all that
+fail, take the general path.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ _BYTES_16: Final = 0x59
 
 
 def _plain_options() -> frozenset[bytes]:
-    """The ways in which clients encode options that make no difference to a hit, which consumes no capacity."""
+    """Return the encodings of the options that do not affect a hit. A hit never reports consumed capacity."""
     consistent_read, capacity = ("", "02f4"), ("", "0300", "0301", "0302")
     members = [pair for one in consistent_read for other in capacity for pair in (one + other, other + one)]
     return frozenset([bytes.fromhex(text) for text in ["f6", "a0", *[f"bf{one}ff" for one in members]]])
@@ -37,7 +38,10 @@ _PLAIN_OPTIONS: Final = _plain_options()
 
 
 def _string_at(data: bytes, at: int) -> tuple[int, int]:
-    """The start and end of the content of the byte string at `at`. Both are the end of `data` unless more follows."""
+    """Return the start and end of the content of the byte string at `at`.
+
+    Both are `len(data)` unless there is a complete byte string with more data after it.
+    """
     start = end = size = len(data)
     if at + 2 < size:
         first = data[at]
@@ -51,10 +55,10 @@ def _string_at(data: bytes, at: int) -> tuple[int, int]:
 
 
 class HitPath:
-    """The tables whose cached items one connection may read without further checks.
+    """Serves one connection's cache hits, and caches which tables it may read without further checks.
 
-    `permit` takes a table name and the time. It returns the prefix of the table's cache keys and until when the
-    permission lasts, or None.
+    `permit` takes a table name and the time. It returns the prefix of the table's cache keys and the expiry time of the
+    permission, or None.
     """
 
     def __init__(
@@ -67,11 +71,11 @@ class HitPath:
         self._permits: dict[bytes, tuple[bytes, float]] = {}
 
     def forget(self) -> None:
-        """The credentials or the access file have changed."""
+        """Discard the cached permissions, because the credentials or the access file have changed."""
         self._catalog = None
 
     def reply_to_bytes(self, data: bytes, now_s: float) -> bytes | None:
-        """The reply, if `data` is exactly one request, as a read from a socket nearly always is. Hot path."""
+        """Return the reply if `data` is exactly one permitted hit. A read nearly always holds one request. Hot path."""
         return self._reply(data, _GET_ITEM_START_BYTES, now_s) if data.startswith(_GET_ITEM_START) else None
 
     def reply(self, frame: Frame, now_s: float) -> bytes | None:

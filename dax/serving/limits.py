@@ -1,4 +1,4 @@
-"""What DAX clients may make a cache node hold, and for how long. The limits of one request are in dax.protocol."""
+"""The limits on a cache node's buffers and timeouts for its clients. The limits of one request are in dax.protocol."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ BUFFERED_BYTES_MAX: Final = 256 * 1024 * 1024
 READ_AHEAD_BYTES_MAX: Final = 8 * 1024
 # A connection whose unread replies reach this size is not served until the client has read them.
 WRITE_BUFFER_BYTES_HIGH: Final = 64 * 1024
-# Connections beyond limits.connections_max that stay open for a moment, to read why they are refused.
+# Connections beyond limits.connections_max that stay open briefly, so that their clients can read the error.
 REFUSED_CONNECTIONS_MAX: Final = 64
 # Requests of one connection that are handled in one turn of the event loop.
 FRAMES_PER_TURN_MAX: Final = 16
@@ -19,7 +19,7 @@ FRAMES_PER_TURN_MAX: Final = 16
 
 @dataclass(frozen=True, slots=True)
 class Timeouts:
-    """There is none for an idle connection: the JavaScript clients hang on a pooled connection that was closed."""
+    """Connection timeouts. There is no idle timeout, because JavaScript clients hang on a closed pooled connection."""
 
     hello_s: float = 10.0
     # From hello to the first correct signature, on a cluster with an access file.
@@ -31,5 +31,5 @@ class Timeouts:
     # After a last error reply, input is discarded until it pauses for this long. Closing a socket with unread input
     # resets the connection, and the client would lose the reply.
     linger_s: float = 0.25
-    # For the whole end of a connection, whatever the client does.
+    # The limit for closing a connection, regardless of what the client does.
     closing_s: float = 3.0

@@ -1,6 +1,6 @@
 """The client port of a cache node: wiring, start and stop. Owned by server.dax_process.
 
-Invariant: a node that stops while others remain first leaves their `endpoints`, so that clients drop their connections
+Invariant: a stopping node first leaves the `endpoints` of the remaining nodes, so that clients close their connections
 to it themselves. The JavaScript clients hang on a pooled connection that the server has closed.
 """
 
@@ -47,7 +47,7 @@ _COUNT_LISTS_INTERVAL_S: Final = 5.0
 
 
 class DaxListener:
-    """Must be created on the running loop. Raises CertificateProblem."""
+    """The client port. It must be created on the running loop. The constructor raises CertificateProblem."""
 
     def __init__(
         self,
@@ -97,7 +97,7 @@ class DaxListener:
         return self._methods.attribute_lists.count
 
     async def start(self) -> None:
-        """Raises OSError when the port is taken."""
+        """Start listening. Raises OSError if the port is in use."""
         tasks = self.server.tasks
         for node in self._endpoints.named_nodes:
             tasks.start(f"resolve-{node.id}", self._endpoints.keep_resolved(node))
@@ -105,7 +105,7 @@ class DaxListener:
         await self._sockets.open(self._own.bind_host, self._own.port)
 
     async def stop(self, drain_ms: int) -> None:
-        """Takes at most `drain_ms`. The node must still be part of the cache cluster."""
+        """Drain and close the connections within `drain_ms`. The node must still be part of the cache cluster."""
         await drain(self.server, self._state, self._sockets, drain_ms / 1000)
 
     async def _keep_counting_lists(self) -> None:
@@ -136,5 +136,5 @@ async def drain(server: DaxServer, state: NodeState, sockets: ListeningSockets, 
 
 
 def _has_staying_peers(state: NodeState) -> bool:
-    """Without a leader, the list of live nodes is out of date. Most likely the whole cluster is stopping."""
+    """Whether other nodes keep serving. Without a leader, the list is stale and the cluster is probably stopping."""
     return bool(state.leader_id) and any(node_id != state.node_id for node_id in state.live_nodes)

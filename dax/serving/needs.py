@@ -12,7 +12,7 @@ _TRANSACTION_ACTIONS: Final = ("Put", "Update", "Delete", "ConditionCheck")
 
 
 def needs_of(method: Method, arn: str, actions: Iterable[str] = ()) -> list[Need]:
-    """A transaction needs the permission for each of its `actions`, such as `Put`, and none of its own."""
+    """Return a method's needs. A transaction needs one permission per action, such as `Put`, and none of its own."""
     if method is Method.TRANSACT_GET_ITEMS:
         actions = ("Get",)
     elif method is not Method.TRANSACT_WRITE_ITEMS:
@@ -22,9 +22,9 @@ def needs_of(method: Method, arn: str, actions: Iterable[str] = ()) -> list[Need
 
 
 def needs_that_imply(method: Method, arn: str) -> list[Need]:
-    """Any one of these also allows a method that clients call by themselves, unless a policy denies that method.
+    """Return the permissions that each imply a helper method such as Endpoints, unless a policy denies the method.
 
-    The policies in AWS's documentation list only the data actions.
+    The example policies in AWS's documentation list only the data actions.
     """
     if method in DATA_METHODS:
         return []

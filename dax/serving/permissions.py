@@ -1,6 +1,6 @@
-"""Who a connection's client is, and whose permissions its requests use.
+"""Authenticates the client of a connection, and selects the caller whose permissions its requests use.
 
-Invariant: a client keeps its credentials, not its permissions. A change of the access file applies to its next request.
+Invariant: a connection caches credentials, not permissions. A change of the access file applies to its next request.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ from topology.settings.dax import DaxSettings
 # Clients sign again after at most 225 s.
 AUTHORIZATION_S: Final = 300.0
 _ROLE_SESSION_NAME: Final = "DAX"
-# The cluster starts a new session of its role this often, so a revocation of older sessions ends by itself.
+# The cluster renews its role session this often, so that revoking older sessions does not lock it out for long.
 _ROLE_SESSION_MS: Final = 60_000
 
 
 class Permissions:
-    """Shared by all connections on a cluster with an access file."""
+    """Checks `dax:` permissions for all connections of a cluster with an access file."""
 
     def __init__(self, settings: DaxSettings, gate: Gate, authorizer: Authorizer) -> None:
         self.gate = gate
@@ -70,7 +70,7 @@ class Permissions:
 
 
 class Client:
-    """What one connection has proved. Without `permissions`, it needs to prove nothing."""
+    """The authentication state of one connection. If `permissions` is None, no authentication is required."""
 
     def __init__(self, permissions: Permissions | None, source_ip: str, shared_region: str = "") -> None:
         self.region = DEFAULT_REGION
@@ -88,12 +88,12 @@ class Client:
         return DynamoError(*self._refusal)
 
     def authorize(self, authorization: Authorization, now_s: float) -> bool:
-        """Replace the credentials, and return whether they are accepted. If not, the next requests say why."""
+        """Replace the credentials, and return whether they are valid. If not, later requests get the error."""
         if self._permissions is None:
             self.region = self._shared_region or region_of(authorization)
             return True
         gate, self._login = self._permissions.gate, None
-        # Some clients name themselves only in their hello.
+        # Some clients send their user agent only in the hello.
         authorization = replace(authorization, user_agent=authorization.user_agent or self.user_agent)
         try:
             signature = read_signature(authorization, gate.clock.wall_ms())
@@ -105,16 +105,16 @@ class Client:
         return True
 
     def table_caller(self, method: Method, now_s: float, actions: Iterable[str] = ()) -> Caller:
-        """The caller that accesses tables for a request. Raises DynamoError if the client may not send it.
+        """Return the caller that accesses tables for a request. Raises DynamoError if the client may not send it.
 
-        `actions` are those of a transactWriteItems.
+        `actions` are the action names of a transactWriteItems.
         """
         if (permissions := self._permissions) is None:
             return UNRESTRICTED
         return permissions.table_caller(self._caller(permissions.gate, now_s), method, self.region, actions)
 
     def decisions_last_until_s(self, now_s: float) -> float:
-        """Until when `table_caller` returns the same, unless the access file changes. Raises DynamoError."""
+        """Return until when `table_caller` may be cached, unless the access file changes. Raises DynamoError."""
         if (permissions := self._permissions) is None:
             return float("inf")
         gate = permissions.gate

@@ -1,4 +1,4 @@
-"""From a client's request to its reply: permission, method, error and metrics.
+"""Runs a client's request: checks its permission, calls its method, encodes any error, and records metrics.
 
 Invariant: every request gets exactly one reply. An unexpected exception is logged and becomes a 500.
 """
@@ -34,7 +34,7 @@ class TableMethods(Protocol):
     """The part of dax.operations.methods.Methods that connections use."""
 
     async def run(self, frame: Frame, caller: Caller, region: str, user_agent: str) -> bytes:
-        """The reply. Raises DynamoError and ProtocolError."""
+        """Run a request and return its reply. Raises DynamoError and ProtocolError."""
         ...
 
     def hit_prefix(self, table_name: str, caller: Caller, region: str) -> bytes | None:
@@ -49,8 +49,6 @@ class Response(NamedTuple):
 
 
 class Responder:
-    """Shared by all connections."""
-
     def __init__(
         self,
         methods: TableMethods,
@@ -79,7 +77,8 @@ class Responder:
                 reply = await self._methods.run(frame, caller, client.region, client.user_agent)
         except DynamoError as error:
             code, reply = error.code, self.error_reply(error, client, is_write=frame.method in WRITES)
-            # Its frames refer back to it, so only the garbage collector would free them and the request that they hold.
+            # Break the cycle between the error and its frames, so that the request is freed without the garbage
+            # collector.
             error.__traceback__ = error.__context__ = error.__cause__ = None
         except ProtocolError as error:
             code, reply, was_malformed = "ValidationException", self.error_reply(malformed(error), client), True
@@ -99,7 +98,7 @@ class Responder:
         return [part.action for part in call.parts]
 
     def error_reply(self, error: DynamoError, client: Client, *, is_write: bool = False) -> bytes:
-        """`is_write` says that the request may have changed a table."""
+        """Encode an error for this client. `is_write` means that the request may have changed a table."""
         return error_reply(
             error,
             request_id=self._new_request_id(),
@@ -118,5 +117,5 @@ class Responder:
 
 
 def malformed(error: ProtocolError) -> DynamoError:
-    """The last reply of a connection whose input cannot be followed."""
+    """Return the error to send before closing a connection whose input cannot be parsed."""
     return validation(f"Invalid DAX request: {error}")

@@ -1,4 +1,4 @@
-"""What the connections of a cache node share: limits, the responder, and the set of connections itself."""
+"""The state that the client connections of a cache node share: limits, the responder, and the set of connections."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ DropReason = Literal["connections_max", "malformed", "memory", "timeout"]
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class DaxServer:
-    """`permissions` is None on a cluster without an access file."""
+    """The state shared by all client connections. `permissions` is None on a cluster without an access file."""
 
     responder: Responder
     permissions: Permissions | None
@@ -43,7 +43,7 @@ class DaxServer:
     dropped: dict[DropReason, int] = field(default_factory=dict)
     # Set whenever a connection ends.
     connection_ended: asyncio.Event = field(default_factory=asyncio.Event)
-    # Those that have not sent hello yet, or no correct signature where one is required. The oldest is first.
+    # The connections that have not yet sent hello, or a valid signature where one is required. Oldest first.
     _strangers: dict[DaxConnection, None] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
@@ -55,7 +55,9 @@ class DaxServer:
         return len(self.connections) > len(self._strangers)
 
     def admit(self, connection: DaxConnection) -> bool:
-        """Whether there is room for a new connection. Strangers who fill the server do not keep clients out."""
+        """Add a connection and return True, or False if full. To make space, the oldest unauthenticated one is
+        closed.
+        """
         if len(self.connections) >= self.connections_max:
             self.count_drop("connections_max")
             if not self._strangers:

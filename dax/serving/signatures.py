@@ -13,7 +13,7 @@ from dax.protocol.session import Authorization
 from dynamo.errors import DynamoError
 from router.http.authorization import CREDENTIAL_BYTES_MAX, DEFAULT_REGION, scope_of
 
-# Shorter than over HTTP, because this signature covers no request: whoever copies it can send any.
+# Shorter than over HTTP, because this signature covers no request, so a copy of it authorizes any request.
 CLOCK_SKEW_MS_MAX: Final = 5 * 60 * 1000
 EMPTY_BODY_HASH: Final = body_hash(b"")
 # The Go client signs the second one.
@@ -27,7 +27,7 @@ def region_of(authorization: Authorization) -> str:
 
 
 def read_signature(authorization: Authorization, now_ms: int) -> Signature:
-    """A well-formed, current signature, still to be compared with its key's secret. Raises DynamoError."""
+    """Parse the signature and check its time and scope, but not yet its secret. Raises DynamoError."""
     given = authorization.string_to_sign.decode("latin-1")
     lines = given.split("\n")
     if len(lines) != 4 or lines[0] != ALGORITHM or lines[2].count("/") != 3:
