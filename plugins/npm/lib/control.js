@@ -8,7 +8,7 @@ const { unescape } = require("node:querystring");
 const { text } = require("node:stream/consumers");
 const { TrizoneError } = require("./errors.js");
 
-// Taken before a test can replace `request`.
+// Captured before a test can mock `request`.
 const PLAIN = { request: http.request, agent: new http.Agent() };
 const SECURE = { request: https.request, agent: new https.Agent() };
 const TIMEOUT_MS = 180_000;

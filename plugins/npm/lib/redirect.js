@@ -8,7 +8,7 @@ const { TrizoneError } = require("./errors.js");
 
 /** @typedef {Record<string, string | null | undefined>} Variables */
 
-// Beyond this number, the oldest is closed.
+// Beyond this number of forwarders, the oldest is closed.
 const FORWARDERS_MAX = 256;
 /** @type {net.Server[]} */
 const forwarders = [];

@@ -12,7 +12,7 @@ const FILE = /\bfile\(([^()\n]{1,1000})\)/g;
 const INNERMOST_VARIABLE = /\$\{[^{}]*\}/;
 const MODULE_FILES = ["*.tf", "*.tf.json", "terraform.tfvars*", "*.auto.tfvars*"];
 const FILES_MAX = 1000;
-// In Base64, this is the limit of a request.
+// After Base64 encoding, this reaches the size limit of a request.
 const BYTES_MAX = 48 << 20;
 
 /** @param {string} directory @returns {AsyncGenerator<string>} */

@@ -1,4 +1,4 @@
-// One test file's use of a cluster: what happens before its imports, around each test, and at its end.
+// The lifecycle of a cluster for one test file: before its imports, around each test, and at its end.
 
 const path = require("node:path");
 const { Control } = require("./control.js");
@@ -144,7 +144,7 @@ class Session {
     this.#unlock();
     const address = connect ? { control_url: connect, ca_file: caFile } : await this.#address(flags, isBroken);
     this.control = new Control(address.control_url, address.ca_file);
-    // An own cluster is locked too, in case a framework gives two workers the same number.
+    // Lock even a cluster that this plugin started, in case a framework gives two workers the same id.
     this.#unlock = await this.control.lock();
     this.description = await this.control.call("describe", { region, endpoints, ...needs });
     const variables = { ...this.description.environment };

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Addresses:
-    """The response to `describe`."""
+    """The control API's response to `describe`."""
 
     cluster_id: str
     region: str
@@ -18,14 +18,14 @@ class Addresses:
     # None means that a variable must be removed.
     environment: Mapping[str, str | None] = field(repr=False)
     checks_signatures: bool
-    # By node.
+    # The availability zone of each node.
     zones: Mapping[str, str]
     # The routers' URLs by region. The only key is "" if one cluster serves all regions.
     endpoints: Mapping[str, list[str]]
 
     @classmethod
     def of(cls, response: Mapping[str, Any]) -> Addresses:
-        """A newer server may respond with further members."""
+        """Parse a response, ignoring any fields that a newer server has added."""
         return cls(**{one.name: response[one.name] for one in fields(cls)})
 
     @property
@@ -37,11 +37,11 @@ class Addresses:
         return self.environment.get("AWS_CA_BUNDLE")
 
     def endpoints_of(self, region: str) -> list[str]:
-        """A region that has no cluster of its own is served by that of the default region."""
+        """Return the router URLs for a region. A region without its own cluster uses the default region's."""
         return self.endpoints.get(region) or self.endpoints.get(self.region) or self.endpoints[""]
 
     def changes_to(self, current: Mapping[str, str]) -> dict[str, str | None]:
-        """`environment`, plus what keeps a proxy in `current` away from the cluster."""
+        """Return `environment`, plus NO_PROXY entries for the cluster if `current` configures a proxy."""
         changes = dict(self.environment)
         if not {"http_proxy", "https_proxy", "all_proxy"}.isdisjoint(map(str.lower, current)):
             host = urlsplit(self.endpoints_of(self.region)[0]).hostname

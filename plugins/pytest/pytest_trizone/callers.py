@@ -21,7 +21,7 @@ from urllib.parse import quote
 
 CALLER_HEADER: Final = "x-trizone-caller"
 _INVOCATION_ID: Final = "amz-sdk-invocation-id"
-# A Lambda project may have its own copy of these.
+# Recognized by name, because a Lambda project may contain its own copy of these packages.
 _SDK: Final = frozenset(("boto3", "botocore", "aioboto3", "aiobotocore", __package__))
 _RUNNERS: Final = frozenset(("_pytest", "pluggy"))
 # Since Python 3.12, these have no frames of their own.
@@ -39,19 +39,19 @@ Source = Literal["application", "helper", "test"]
 
 @dataclass(frozen=True, slots=True)
 class Origin:
-    """Where a request comes from."""
+    """The code that sent a request."""
 
     source: Source
     # The lines of the project through which the test has reached the SDK, innermost first.
     lines: tuple[str, ...] = ()
-    # The same for all requests of one call from the test into the application. None if it is not known.
+    # Identifies the call from the test into the application that sent the request. None if unknown.
     step: tuple[str, ...] | None = None
-    # A library has sent it, and requests the next page when its caller needs more items.
+    # True if a library's paginator sent the request. It fetches the next page when its caller needs more items.
     is_paginated: bool = False
 
     @classmethod
     def of_caller(cls, caller: str) -> Origin:
-        """For a request from another process, which has at most named its line."""
+        """Return the origin of a request from another process, for which at most the calling line is known."""
         return cls("test" if is_test_path(path_of(caller)) else "application", (caller,))
 
 
@@ -92,18 +92,18 @@ def _suspended(task: Any) -> list[FrameType]:
 
 
 class Callers:
-    """Thread-safe."""
+    """Attributes requests to lines of the project's code. Thread-safe."""
 
     def __init__(self, root: Path) -> None:
         self._root = root
         self._paths: dict[str, str] = {}
         self._test_paths: set[str] = set()
         self._renamed: dict[str, str] = {}
-        # By the SDK's invocation id. They are collected only while this is not None.
+        # The origins by the SDK's invocation id. They are collected only while this is not None.
         self.origins: dict[str, Origin] | None = None
 
     def add_test_file(self, file: Path) -> None:
-        """For a project whose test files have unusual names."""
+        """Treat a file as test code, even if its name does not look like a test's."""
         self._test_paths.add(self._path_of(str(file)))
 
     def is_test(self, line: str) -> bool:
@@ -114,7 +114,7 @@ class Callers:
         return function_source(self._root, line)
 
     def label(self, headers: MutableMapping[str, Any]) -> None:
-        """Add the calling line to a request. It is already signed, but botocore does not sign these headers."""
+        """Add the calling line to a signed request. This is safe because botocore does not sign the changed headers."""
         given = invocation_id = os.fsdecode(headers.get(_INVOCATION_ID, ""))
         if self.origins is not None and given in self.origins:
             # Either this is a retry, or the test has frozen uuid4 and all requests have the same id.
@@ -127,7 +127,7 @@ class Callers:
             headers[CALLER_HEADER] = caller
 
     def note(self, invocation_id: str) -> str:
-        """The value of CALLER_HEADER for the request that the calling thread is about to send."""
+        """Record the origin of the request that this thread is about to send, and return its CALLER_HEADER value."""
         frames = [frame for frame, _ in walk_stack(sys._getframe())]
         is_paginated = any(frame.f_globals.get("__name__") in _PAGINATORS for frame in frames)
         if self.origins is not None and not self._step(frames):
@@ -141,7 +141,7 @@ class Callers:
         return quote(lines[0], safe="/:", errors="replace") if lines else ""
 
     def lines(self, frames: Iterable[tuple[FrameType, int]]) -> list[str]:
-        """`path:line in function` for those frames that belong to the project. They must come innermost first."""
+        """Return `path:line in function` for each frame of the project. `frames` must be ordered innermost first."""
         found: list[str] = []
         for frame, number in frames:
             package = str(frame.f_globals.get("__name__")).partition(".")[0]
@@ -153,7 +153,7 @@ class Callers:
         return found
 
     def _step(self, frames: Iterable[FrameType]) -> tuple[str, ...]:
-        """Where the test code is. The instruction tells two calls in one line apart."""
+        """Return the positions in test code among `frames`. The instruction offset separates two calls on one line."""
         places = ((line, one.f_lasti) for one in frames for line in self.lines([(one, one.f_lineno)]))
         return tuple(f"{line} at {instruction}" for line, instruction in places if self.is_test(line))
 
@@ -171,7 +171,7 @@ class Callers:
         return path
 
     def _find_path(self, filename: str) -> str:
-        """Relative to the project's root, or empty for a library."""
+        """Return a file's path relative to the project's root, or "" if the file belongs to a library."""
         if installed := _INSTALLED.match(filename):
             # tox and nox install the project before they test it.
             inside = Path(filename[installed.start(1) :])

@@ -1,4 +1,4 @@
-"""The clients of one cluster. They are shared by its tests, because creating one takes longer than a reset."""
+"""The clients of one cluster. Tests share them, because creating a client takes longer than resetting the cluster."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def installed(module: str) -> Any:
 
 
 class Clients:
-    """Call `prepare` before each test, and `close` when the cluster ends. Thread-safe."""
+    """Creates and caches clients. Call `prepare` before each test, and `close` when the cluster ends. Thread-safe."""
 
     def __init__(self) -> None:
         """Imports boto3, or else botocore, which comes with aiobotocore."""
@@ -32,7 +32,7 @@ class Clients:
         self._session: Any = None
         self._handler_count = 0
         self._shared: dict[tuple[str, str, str], Any] = {}
-        # Those of redirected requests (pytest_trizone.redirect).
+        # The connection pools for redirected requests (pytest_trizone.redirect).
         self.connections: dict[tuple[object, ...], Any] = {}
 
     @property
@@ -54,7 +54,7 @@ class Clients:
         return self._session if self._boto3 else None
 
     def get(self, addresses: Addresses, kind: str, service: str, region: str, config: Any = None) -> Any:
-        """A `client`, a `resource` or an `async_client`. The last, and one with its own `config`, are not shared."""
+        """Return a `client`, `resource` or `async_client`. It is shared, unless it is async or has its own `config`."""
         __tracebackhide__ = True
         key, is_shared = (kind, service, region), config is None and kind != "async_client"
         with self._lock:

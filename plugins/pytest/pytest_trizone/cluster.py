@@ -74,7 +74,7 @@ class _FailoverFault(Fault):
 
 
 class RequestFault(Fault):
-    """A fault for chosen requests. Its `with` block fails if no request has met it."""
+    """A fault for selected requests. Its `with` block fails if no request was affected."""
 
     def __init__(self, target: str, heal: Callable[[], object], count: Callable[[], int]) -> None:
         super().__init__(target, heal)
@@ -82,7 +82,7 @@ class RequestFault(Fault):
 
     @property
     def injections(self) -> int:
-        """How many requests have met the fault."""
+        """The number of requests into which the fault was injected."""
         return self._count()
 
     def __exit__(
@@ -114,7 +114,7 @@ class Cluster:
 
     @property
     def region(self) -> str:
-        """The region of the seed, of `client` and `resource`, and of clients that name none."""
+        """The region of the seed, of `client` and `resource`, and of clients that specify no region."""
         return self._addresses.region
 
     @property
@@ -177,7 +177,7 @@ class Cluster:
 
     @property
     def requests(self) -> list[Request]:
-        """What clients have sent since the cluster was reset for this test, oldest first."""
+        """The requests that clients have sent since the cluster was reset for this test, oldest first."""
         return requests_in(self._call("requests"))
 
     def request_fault(
@@ -208,7 +208,7 @@ class Cluster:
     # --- Nodes
 
     def leader(self, *, region: str | None = None) -> str:
-        """The node that handles writes and strongly consistent reads, or does so for the most partitions."""
+        """Return the node that leads the most partitions. A leader handles writes and strongly consistent reads."""
         return str(self._call("leader", region=region)["node"])
 
     def kill(self, node: str, *, region: str | None = None) -> Fault:
@@ -305,7 +305,7 @@ class Cluster:
         return int(self._call("expire_items")["deleted"])
 
     def settle(self) -> None:
-        """Wait until all writes have reached the replicas, indexes and regions that no fault keeps them from."""
+        """Wait until all writes have reached the replicas, indexes and regions, except where a fault blocks them."""
         self._call("settle")
 
     def heal(self) -> None:

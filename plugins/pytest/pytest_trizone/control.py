@@ -28,10 +28,10 @@ WHERE_IT_IS: Final = (
 
 
 class Server:
-    """An HTTP server. Thread-safe, because a connection serves one request at a time."""
+    """A client of one HTTP server. Thread-safe, because each connection is used by one request at a time."""
 
     def __init__(self, url: str, ca_file: str) -> None:
-        """Raises InvalidUsage."""
+        """Raises InvalidUsage if the URL or the CA file is invalid."""
         try:
             self._url = urlsplit(url)
             if self._url.scheme not in ("http", "https") or not self._url.hostname or self._url.port == 0:
@@ -48,7 +48,9 @@ class Server:
 
     @contextmanager
     def request(self, method: str, path: str, body: bytes | None = None) -> Iterator[HTTPResponse]:
-        """The connection stays open until the block ends. Raises TrizoneError."""
+        """Send a request and yield its response. The connection stays open until the block ends. Raises
+        TrizoneError.
+        """
         __tracebackhide__ = True
         url, headers = self._url, {"Content-Type": "application/json", "Keep-Alive": "true"}
         if url.password is not None:
@@ -74,7 +76,6 @@ class Server:
                     cleanup.pop_all()
 
     def close(self) -> None:
-        """Close the idle connections."""
         while connection := self._take_idle():
             connection.close()
 
@@ -86,7 +87,7 @@ class Server:
                 return None
             # A process that a test has forked must not read the responses of its parent.
             if process == os.getpid() and 0 <= time.monotonic() - used_at < IDLE_S_MAX:
-                # The test may have frozen the clock. A connection becomes readable when the server closes it.
+                # The test may have frozen the clock, so also check whether the server has closed the socket.
                 with selectors.DefaultSelector() as selector:
                     selector.register(connection.sock, selectors.EVENT_READ)
                     if not selector.select(0):
@@ -116,7 +117,7 @@ class Control(Server):
 
     @contextmanager
     def locked(self) -> Iterator[None]:
-        """Wait until no other client uses the cluster, and keep them waiting until the block ends."""
+        """Hold the cluster's exclusive lock during the block, waiting first if another client holds it."""
         __tracebackhide__ = True
         with self._post("lock", {}):
             yield

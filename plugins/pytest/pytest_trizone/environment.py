@@ -1,4 +1,4 @@
-"""Sets environment variables for a while, without undoing what fixtures do to them meanwhile."""
+"""Sets environment variables temporarily, without undoing changes that fixtures make in the meantime."""
 
 from __future__ import annotations
 
@@ -8,15 +8,15 @@ from collections.abc import Mapping, MutableMapping
 from typing import Any, Final
 
 REGION_VARIABLES: Final = frozenset({"AWS_REGION", "AWS_DEFAULT_REGION"})
-# It is treated as one more variable.
+# An Overlay treats boto3's default session like an environment variable with this name.
 DEFAULT_SESSION: Final = "boto3.DEFAULT_SESSION"
 
 
 class Overlay:
-    """In force from its creation until it is closed. None removes a variable."""
+    """Overrides environment variables from its creation until it is closed. A value of None removes a variable."""
 
     def __init__(self, values: Mapping[str, Any], *, allows_defaults: bool = False) -> None:
-        """With `allows_defaults`, `os.environ.setdefault` sets the variables that it would set without the overlay."""
+        """With `allows_defaults`, `os.environ.setdefault` overrides a variable that only this overlay has set."""
         self._values = dict(values)
         self._earlier = {name: _get(name) for name in values}
         for name, value in values.items():
@@ -33,7 +33,7 @@ class Overlay:
         return MutableMapping.setdefault(os.environ, key, value)
 
     def release_changed(self) -> set[str]:
-        """The variables that others have set. A fixture often sets the region that is already there, which counts."""
+        """Return the variables that other code has set, including a region variable that was set to the same value."""
         changed = {name for name, value in self._values.items() if _get(name) != value}
         repeated = {name for name, stored in self._regions.items() if _stored(name) is not stored} - changed
         for name in repeated:
@@ -41,7 +41,9 @@ class Overlay:
         return changed | repeated
 
     def close(self) -> None:
-        """Restore the variables that have this overlay's value. Call it again if others have put such values back."""
+        """Restore the variables that still have this overlay's value. Call it again if other code re-sets such
+        values.
+        """
         self._attributes.pop("setdefault", None)
         for name, value in self._values.items():
             if value != self._earlier[name] and _get(name) == value:
@@ -62,7 +64,7 @@ def _put(name: str, value: Any) -> None:
 
 
 def _stored(name: str) -> object:
-    """An object that each assignment to the variable replaces."""
+    """Return an object whose identity changes with each assignment to the variable, even of an equal value."""
     # Windows has no `environb`.
     encoded = getattr(os, "environb", None)
     return os.environ.get(name) if encoded is None else encoded.get(name.encode())

@@ -17,6 +17,5 @@ class SeedWarning(UserWarning):
 
 
 def error_of(status: int, response: Mapping[str, Any]) -> TrizoneError:
-    """The exception for an error of the control API."""
     text = f"{response['error']}\nnext: {response['hint']}" if response.get("hint") else response["error"]
     return (InvalidUsage if status < 500 else TrizoneError)(text)

@@ -1,7 +1,7 @@
-"""Tells the life cycle which test or wide fixture pytest is running.
+"""The pytest hooks that report to the Lifecycle which test or wide fixture is running.
 
-pytest turns setup_module, setUpClass and their like into fixtures, so they need nothing of their own. The exception is
-the setup_module of a package.
+A wide fixture has class, module, package or session scope. pytest turns setup_module, setUpClass and similar functions
+into fixtures, so only the setup_module of a package needs special handling.
 """
 
 from __future__ import annotations
@@ -25,8 +25,6 @@ _PACKAGE_SET_UP: Final = re.compile(rb"\b(setup_module|setUpModule|teardown_modu
 
 
 class Hooks:
-    """The plugin's hooks for one pytest process."""
-
     def __init__(self, config: pytest.Config, *, is_autouse: bool = False) -> None:
         try:
             self._is_autouse = bool(config.getini("trizone_autouse")) or is_autouse
@@ -40,9 +38,9 @@ class Hooks:
             self._allow_wide_requests()
 
     def _allow_wide_requests(self) -> None:
-        """A fixture can request only those that live as long as itself, so a wide one gets a twin of trizone_cluster.
+        """Let wide fixtures request the function-scoped trizone_cluster, by substituting a session-scoped fixture.
 
-        pytest has no hook for this. Without the private method, it reports a ScopeMismatch.
+        pytest has no hook for this. If the patched private method is missing, pytest reports a ScopeMismatch.
         """
         look_up = pytest.FixtureRequest._get_active_fixturedef
 
@@ -71,7 +69,7 @@ class Hooks:
         return is_requested or any(one.definition in _definitions(item, one.name) for one in self._requesters())
 
     def _is_wanted(self, node: Any, definition: object) -> bool:
-        """Whether a selected test with the cluster uses this fixture of the class, module, package or session."""
+        """Whether any selected test under `node` uses both the cluster and the fixture `definition`."""
         if self._wanted is None:
             self._wanted = defaultdict(set)
             for item in filter(self._uses_cluster, node.session.items):
@@ -154,7 +152,7 @@ def add_last_requests(report: pytest.TestReport, lifecycle: Lifecycle) -> None:
 
 
 def _definitions(item: Any, name: str) -> list[Any]:
-    """The fixture with this name that the test uses, and the overridden ones that it requests in turn."""
+    """Return the definition of the fixture `name` that a test uses, and the overridden definitions it requests."""
     # Other plugins' items may have no fixtures. Before pytest 8, a doctest gets them only in its set-up.
     used, info = [], getattr(item, "_fixtureinfo", None)
     for definition in reversed(info.name2fixturedefs.get(name, ()) if info else ()):
@@ -165,7 +163,7 @@ def _definitions(item: Any, name: str) -> list[Any]:
 
 
 def _has_wide_override(request: Any) -> bool:
-    """Whether the project has a wide fixture of its own with the name of ours, which is not the one that asks."""
+    """Whether the project overrides trizone_cluster with a wide fixture, and the requester is another fixture."""
     definitions = request._arg2fixturedefs.get(FIXTURE, ())
     return request.fixturename != FIXTURE and any(one.scope != "function" for one in definitions)
 
@@ -175,14 +173,14 @@ def _package_of(definition: Any) -> str:
 
 
 def _is_built_in(definition: Any) -> bool:
-    """The fixtures that pytest makes of a project's set-up methods begin with an underscore."""
+    """Whether pytest, xdist or this plugin provides the fixture. Wrappers of setup methods (`_...`) do not count."""
     package = _package_of(definition)
     return package == __package__ or (package in ("_pytest", "xdist") and not definition.argname.startswith("_"))
 
 
 def _has_set_up(package: Any) -> bool:
     try:
-        # Before pytest 8, a package's path is that file.
+        # Before pytest 8, a package's path is its __init__.py.
         file = package.path if package.path.is_file() else package.path / "__init__.py"
         return bool(_PACKAGE_SET_UP.search(file.read_bytes()))
     except (AttributeError, OSError):

@@ -1,7 +1,8 @@
 """Decides, for each step of a pytest run, whether clients reach the cluster and what the cluster holds.
 
 Invariant: while code runs for a test that uses the cluster, no DynamoDB request goes elsewhere, even if the cluster has
-failed. pytest does not survive an error around a fixture's set-up, so such an error is raised when the test starts.
+failed. pytest cannot handle an error in a hook around a fixture's setup, so the error is deferred until the test
+starts.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
 class _Test:
     # Raises InvalidUsage.
     find_seed: Callable[[], Seed] = Seed
-    # Adds a line to its report.
+    # Adds a line to the test's report.
     note: Callable[[str], None] = lambda _: None
     uses_cluster: bool = False
     # Whether its wide fixtures are set up, except for those that it gets with getfixturevalue.
@@ -38,21 +39,21 @@ class _Test:
 
 
 class Lifecycle:
-    """One for each pytest process; close it."""
+    """Resets the cluster and redirects clients as tests and fixtures run. One per pytest process; close it."""
 
     def __init__(self, read_options: Callable[[], Options], root: Path = Path()) -> None:
-        """The lines in the request log are relative to `root`."""
+        """Paths in the request log are relative to `root`."""
         self.scopes = Scopes()
         self.callers = Callers(root)
         # Runs when the cluster is ready for a test, before its fixtures of function scope. Raises TrizoneError.
         self.on_test_start: Callable[[], None] = lambda: None
         self._read_options = read_options
         self._test = _Test()
-        # The wide fixtures whose code is running, innermost last, and those of them that are being set up.
+        # The wide fixtures whose code is running, innermost last. `_setting_up` is the subset that is in its setup.
         self._running: list[WideFixture] = []
         self._setting_up: list[WideFixture] = []
         self._overlay: Overlay | None = None
-        # The values that a fixture may have saved in its set-up, and may put back in its tear-down.
+        # The overlay during each fixture's setup. The fixture may save its values and put them back in its teardown.
         self._saved: dict[WideFixture, Overlay] = {}
         self._redirect: Redirect | None = None
         self._failure: TrizoneError | None = None
@@ -60,7 +61,7 @@ class Lifecycle:
 
     @cached_property
     def shared(self) -> SharedCluster:
-        """Raises InvalidUsage."""
+        """The cluster of this process. Raises InvalidUsage if the options are invalid."""
         return SharedCluster(self._read_options())
 
     def close(self) -> None:
@@ -75,7 +76,7 @@ class Lifecycle:
         self._test = _Test(find_seed, note)
 
     def use_cluster(self) -> None:
-        """The current test uses the cluster, and so do the fixtures that are being set up. Raises TrizoneError."""
+        """Mark the current test and the fixtures being set up as using the cluster. Raises TrizoneError."""
         __tracebackhide__ = True
         test, late = self._test, [one for one in self._setting_up if not one.is_redirected]
         for fixture in self._setting_up:
@@ -98,11 +99,11 @@ class Lifecycle:
             self.check_cluster()
 
     def avoid_cluster(self) -> None:
-        """The current test does not use the cluster, unless it requests it later."""
+        """Stop redirecting clients for the current test, until it requests the cluster."""
         self._point()
 
     def start_test(self) -> None:
-        """Call it when the test's wide fixtures are set up."""
+        """Reset the cluster for the test if necessary. Call it once the test's wide fixtures are set up."""
         test = self._test
         if test.has_started or self._running:
             return
@@ -117,14 +118,14 @@ class Lifecycle:
         self.scopes.note_test()
 
     def last_requests(self) -> str:
-        """For the report of a failed test. Empty if it has sent none, or the cluster cannot tell."""
+        """Return the last requests for a failed test's report, or "" if there are none or the cluster has failed."""
         if self._test.uses_cluster and self._test.has_started and self._failure is None:
             with suppress(TrizoneError):
                 return last_requests(self.shared.call)
         return ""
 
     def check_test(self) -> None:
-        """Raises TrizoneError if the test uses the cluster, and that does not hold what it should."""
+        """Raise TrizoneError if the test uses the cluster and the cluster could not be prepared for it."""
         __tracebackhide__ = True
         if self._test.uses_cluster:
             self.check_cluster()
@@ -144,7 +145,7 @@ class Lifecycle:
         # A timeout or Ctrl-C may have ended a wait for the cluster.
         self._running, self._setting_up = [], []
         if any(one.is_redirected for one in self.scopes.fixtures):
-            # Their threads may send requests before the next test begins.
+            # Keep redirecting, because the threads of wide fixtures may send requests before the next test begins.
             self._lift()
         else:
             self._point()
@@ -161,7 +162,7 @@ class Lifecycle:
     def setting_up(
         self, name: str, definition: object, *, is_wanted: Callable[[], bool], is_session: bool
     ) -> Iterator[WideFixture]:
-        """`is_wanted` says whether a later test that uses the cluster also uses this set-up."""
+        """Enclose a wide fixture's setup. `is_wanted` returns whether a test that uses the cluster also uses it."""
         fixture = WideFixture(name, definition, self._test.uses_cluster or (is_wanted() and self._has_options()))
         self._lift()
         if self._setting_up:
@@ -183,7 +184,7 @@ class Lifecycle:
             self._point()
 
     def tear_down(self, fixture: WideFixture, finalizer: Callable[[], object]) -> None:
-        """Run a finalizer where the fixture's set-up ran, whichever test has just ended."""
+        """Run a finalizer with clients redirected only if the fixture's setup was, whichever test has just ended."""
         __tracebackhide__ = True
         self._lift()
         self._running.append(fixture)
@@ -209,13 +210,13 @@ class Lifecycle:
         self._saved.pop(fixture, None)
 
     def _has_options(self) -> bool:
-        """If the options are wrong, no test can use the cluster."""
+        """Whether the options are valid. If not, no test can use the cluster."""
         with suppress(InvalidUsage):
             return bool(self.shared)
         return False
 
     def _read_options_again(self) -> None:
-        """A fixture of session scope can choose the region or the cluster with environment variables."""
+        """Reread the options, because a session fixture can set environment variables for the region or cluster."""
         with suppress(InvalidUsage):
             if (options := self._read_options()) != self.shared.options or not self.shared.has_connected:
                 self.shared.reconfigure(options)
@@ -234,7 +235,7 @@ class Lifecycle:
         if fixture.is_redirected and not fixture.problem:
             self._call_for(fixture, "capture")
         if fixture.problem.startswith("unknown method") and not fixture.has_sent_requests:
-            # An older cluster still serves the fixtures that do not need it.
+            # An older cluster cannot capture changes. That is harmless for a fixture that sent no requests.
             fixture.problem = ""
         if fixture.problem:
             self.scopes.note_test()
@@ -262,7 +263,7 @@ class Lifecycle:
             self._failure = error
 
     def _lift(self) -> None:
-        """Restore the environment, which a new cluster must not inherit. Clients stay redirected until `_point`."""
+        """Restore the environment, which a new cluster must not inherit. Existing clients stay redirected."""
         overlay, self._overlay = self._overlay, None
         if overlay is not None:
             if self._running and self._running[-1] in self._setting_up:
@@ -271,7 +272,7 @@ class Lifecycle:
             overlay.close()
 
     def _point(self) -> None:
-        """Redirect the clients or leave them alone, as the code that runs next requires."""
+        """Start or stop redirecting clients, depending on whether the code that runs next uses the cluster."""
         self._lift()
         if self._running[-1].is_redirected if self._running else self._test.uses_cluster:
             kept = {name for one in self.scopes.fixtures for name in one.variables & REGION_VARIABLES}

@@ -32,14 +32,14 @@ class Options:
     secure: bool
     config: Path | None
     account_id: str | None = None
-    # The control URL of a cluster that is already running, and its routers' URLs if they are not what it says.
+    # The control URL of an existing cluster. `endpoints` overrides the router URLs that the cluster reports.
     connect: str = field(default="", repr=False)
     endpoints: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class Seed:
-    """What a test starts with. Without paths, it is the seed that the cluster was started with."""
+    """The data that a test starts with. If `paths` is None, the cluster's own startup seed is used."""
 
     paths: Sequence[Path] | None = None
     parameters: Mapping[str, str] = field(default_factory=dict)
@@ -131,9 +131,9 @@ def read_options(config: pytest.Config, environment: Mapping[str, str]) -> Optio
 
 
 def seed_of(config: pytest.Config, markers: Iterable[pytest.Mark]) -> Seed:
-    """The seed of a test with these markers, closest first. Raises InvalidUsage.
+    """Return the seed of a test with these markers, which are ordered closest first. Raises InvalidUsage.
 
-    Parameters that are set further out than the paths belong to another seed, and do not apply.
+    Parameters set at a wider level than the paths belong to another seed, and do not apply.
     """
     parameters: dict[str, str] = {}
     for marker in markers:

@@ -26,7 +26,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_cmdline_main(config: pytest.Config) -> Iterator[None]:
-    """An exploration has one plan for the whole suite, so it turns pytest-xdist off."""
+    """Turn pytest-xdist off during an exploration, which needs one plan for the whole suite."""
     if config.option.trizone_explore and hasattr(config.option, "numprocesses"):
         config.option.numprocesses, config.option.dist, config.option.tx = 0, "no", []
     yield
@@ -56,7 +56,7 @@ def _lifecycle(config: pytest.Config) -> Lifecycle:
 
 @pytest.hookimpl(trylast=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Runs after the fixtures. The class Hooks already has this hook, and pluggy 0.13 has no `specname`."""
+    """Start the test after its fixtures. Hooks already has this hook, and pluggy 0.13 has no `specname`."""
     __tracebackhide__ = True
     lifecycle = _lifecycle(item.config)
     lifecycle.start_test()
@@ -65,7 +65,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 @pytest.fixture(scope="session")
 def _trizone_lasting_cluster(pytestconfig: pytest.Config) -> Cluster:
-    """What a fixture of a wider scope gets when it requests trizone_cluster."""
+    """The substitute for trizone_cluster in fixtures of a wider scope."""
     return _lifecycle(pytestconfig).shared.lasting
 
 

@@ -29,19 +29,19 @@ from .addresses import Addresses
 from .clients import installed
 
 SERVICES: Final = ("dynamodb", "dynamodbstreams")
-# The oldest is evicted, and closes its connections when its last request has ended.
+# Beyond this number, the oldest pool is evicted. It closes its connections when its last request has ended.
 POOLS_MAX: Final = 16
 KEYS_CACHED_MAX: Final = 256
 
 
 def _note_endpoint(client: Any, arguments: dict[str, Any]) -> Any:
-    # `meta.endpoint_url` is also the cluster's if the client has only found it in the environment.
+    # `meta.endpoint_url` does not distinguish an explicit endpoint from one found in the environment.
     client.meta.trizone_given_endpoint = (arguments.get("endpoint_url") or "").rstrip("/")
     return client
 
 
 class Redirect:
-    """In force from its creation until it is closed."""
+    """Patches botocore and aiobotocore from its creation until it is closed."""
 
     def __init__(
         self,
@@ -51,16 +51,16 @@ class Redirect:
         knows_key: Callable[[str, str], bool],
         label: Callable[[MutableMapping[str, str]], None],
     ) -> None:
-        """`connections` outlive it. `knows_key` says whether an access key and its token belong to the cluster.
+        """`connections` outlives this object. `knows_key` returns whether the cluster issued a key and token.
 
-        `label` gets the headers of each request that is about to be sent.
+        `label` is called with the headers of each request that is about to be sent.
         """
         self._addresses = addresses
         self._label = label
         self._uses_region = uses_region
         self._knows_key = lru_cache(KEYS_CACHED_MAX)(knows_key)
         self._lock = threading.Lock()
-        # The credentials of the signers that have been given root's.
+        # The original credentials of the signers that now use the root key.
         self._own_credentials: WeakKeyDictionary[Any, Any] = WeakKeyDictionary()
         # Keyed by the Endpoint object of a client that was redirected.
         self._configs: WeakKeyDictionary[Any, Any] = WeakKeyDictionary()
@@ -76,7 +76,7 @@ class Redirect:
             raise
 
     def renew(self, addresses: Addresses) -> None:
-        """Like closing it and creating another, but without a moment in which a thread's request could escape."""
+        """Switch to `addresses` without unpatching, so that no thread's request can escape to AWS."""
         if addresses != self._addresses or addresses.checks_signatures:
             self._addresses = addresses
             self._knows_key.cache_clear()
@@ -146,7 +146,7 @@ class Redirect:
         self._patches.setattr(session_type, "_create_client", create_client)
 
     def _route(self, client: Any) -> tuple[str, dict[str, str], dict[str, str]] | None:
-        """A request's URL, further headers and properties. None if the client is for another service."""
+        """Return the redirected URL, extra headers and properties, or None if the client is for another service."""
         if client.meta.service_model.service_name not in SERVICES:
             return None
         self._uses_region(client.meta.region_name)
@@ -166,7 +166,7 @@ class Redirect:
                 self._own_credentials[signer] = signer._credentials
                 signer._credentials = credentials_type(*self._addresses.root_key)
         if signer in self._own_credentials:
-            # Only a signature tells the cluster the region, so an unsigned client needs one too.
+            # The cluster gets the region from the signature, so even an unsigned client must sign.
             request_context["auth_type"] = "v4"
 
     def _restore_credentials(self) -> None:
@@ -209,6 +209,6 @@ class Redirect:
             return self._connections[key]
 
     def close(self) -> None:
-        """Give the libraries their methods back."""
+        """Undo the patches, and restore the clients' credentials."""
         self._patches.undo()
         self._restore_credentials()

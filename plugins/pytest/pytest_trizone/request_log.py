@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, fields
 from typing import Any, Final
 
 Json = Mapping[str, Any]
-# Under a failed test.
+# The number of requests shown in the report of a failed test.
 SHOWN_MAX: Final = 10
 STORED_CHARACTERS_MAX: Final = 1000
 
@@ -66,7 +66,7 @@ def requests_in(response: Json) -> list[Request]:
 
 
 def last_requests(call: Callable[..., Json]) -> str:
-    """The section of a failed test's report. Raises TrizoneError."""
+    """Format the last requests for a failed test's report. Raises TrizoneError."""
     lines = []
     for request in requests_in(call("requests", last=SHOWN_MAX)):
         lines.append(request.text)

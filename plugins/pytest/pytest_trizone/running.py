@@ -19,7 +19,7 @@ _HEALTH_BYTES_MAX: Final = 4096
 
 
 class RunningCluster:
-    """Has the methods of pytest_trizone.server.OwnCluster, which raise TrizoneError."""
+    """An existing cluster, with the same interface as OwnCluster. Methods raise TrizoneError."""
 
     def __init__(self, options: Options) -> None:
         self._options = options
@@ -52,7 +52,7 @@ class RunningCluster:
         return self._control, replace(addresses, environment={**addresses.environment, **own})
 
     def _check_endpoint(self, addresses: Addresses) -> None:
-        """If a container's port is published under another number, some other database may have this one."""
+        """Check that the endpoint is this cluster's router. With remapped ports, another database may be there."""
         __tracebackhide__ = True
         router = Server(addresses.endpoints_of(addresses.region)[0], self._ca_file)
         try:
@@ -65,13 +65,13 @@ class RunningCluster:
         raise InvalidUsage(f"{problem}\nnext: publish the cluster's port, or set TRIZONE_CONNECT_ENDPOINTS to its URL")
 
     def turn(self) -> AbstractContextManager[None]:
-        """Keeps other workers from resetting or breaking the cluster."""
+        """Return a lock that keeps other workers from resetting or breaking the cluster."""
         return self._control.locked()
 
     def seed(self, paths: Sequence[Path]) -> list[object]:
-        """The content of the files, because the cluster may not be able to read them."""
+        """Return the contents of the seed's files, because the cluster may not be able to read them."""
         __tracebackhide__ = True
         return uploads_of(paths)
 
     def close(self) -> None:
-        """The cluster keeps running."""
+        """Do nothing: the cluster keeps running."""

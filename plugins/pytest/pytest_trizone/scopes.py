@@ -28,7 +28,7 @@ class WideFixture:
     definition: object
     # Whether its set-up and tear-down reach the cluster.
     is_redirected: bool
-    # Whether it has requested trizone_cluster. pytest forgets that if it was done with getfixturevalue.
+    # Whether it has requested trizone_cluster. pytest does not record a request through getfixturevalue.
     requests_cluster: bool = False
     has_sent_requests: bool = False
     seed: Seed = field(default_factory=Seed)
@@ -57,12 +57,12 @@ class Scopes:
 
     @property
     def layers(self) -> list[Layer]:
-        """In the order in which they were captured."""
+        """The layers, in the order in which they were captured."""
         return [layer for _, layer in self._layers]
 
     @property
     def is_reset(self) -> bool:
-        """Whether a test can start. After a set-up it cannot, or its streams and budgets would differ from others'."""
+        """Whether a test can start without a reset. After a setup, streams and capacity would differ between tests."""
         return self._state is _State.RESET
 
     @property
@@ -70,14 +70,14 @@ class Scopes:
         return self._state in (_State.RESET, _State.EXTENDED)
 
     def can_tear_down(self, fixture: WideFixture) -> bool:
-        """A tear-down must find what its set-up created, minus what the tear-downs just before it have removed."""
+        """Whether the fixture can be torn down without a reset: it has no layer, or no test has run since the reset."""
         return self._state is not _State.UNKNOWN or all(owner is not fixture for owner, _ in self._layers)
 
     def note_reset(self) -> None:
         self._state = _State.RESET
 
     def note_test(self) -> None:
-        """A test, or another client, may change anything from here on."""
+        """Mark the cluster's contents as unknown, because a test or another client may change them."""
         self._state = _State.UNKNOWN
 
     def note_tear_down(self) -> None:
@@ -91,7 +91,7 @@ class Scopes:
                 self._state = _State.EXTENDED
 
     def remove(self, fixture: WideFixture) -> None:
-        """Call it when the fixture's scope has ended."""
+        """Remove a fixture and its layers when its scope has ended."""
         self.fixtures.remove(fixture)
         kept = [entry for entry in self._layers if entry[0] is not fixture]
         if len(kept) < len(self._layers):

@@ -1,4 +1,4 @@
-"""Tells the user what the cluster reports about a seed."""
+"""Shows the cluster's warnings and errors about a seed."""
 
 from __future__ import annotations
 
@@ -11,13 +11,11 @@ from .errors import InvalidUsage, SeedWarning
 
 
 class SeedReports:
-    """Shows each warning once."""
-
     def __init__(self) -> None:
         self._shown: set[str] = set()
 
     def check(self, response: Mapping[str, Any], *, is_own_seed: bool) -> None:
-        """Raises InvalidUsage if the tables differ from those that this process's environment would give."""
+        """Show each warning once. Raises InvalidUsage if the seed uses a variable that is set only in this process."""
         __tracebackhide__ = True
         for text in response.get("warnings", ()):
             if text not in self._shown:

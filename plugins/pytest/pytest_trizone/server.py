@@ -33,7 +33,7 @@ NO_SERVER: Final = """no Trizone server was found. Do one of these:
 
 
 def server_command() -> list[str]:
-    """The server of this environment, or else the one on the PATH. Raises InvalidUsage."""
+    """Return the command for the server in this Python environment, or else on the PATH. Raises InvalidUsage."""
     if sys.platform != "win32":
         if find_spec("trizone_server"):
             return [sys.executable, "-P", "-m", "trizone_server"]
@@ -60,10 +60,10 @@ def arguments_of(options: Options) -> list[str]:
 
 
 class OwnCluster:
-    """A cluster of this process; close it. Methods raise TrizoneError."""
+    """A cluster that this process starts and must close. Methods raise TrizoneError."""
 
     def __init__(self, options: Options) -> None:
-        """Returns at once. `connect` waits until the cluster has started."""
+        """Launch the cluster and return at once. `connect` waits until it has started."""
         self._region = options.region
         self._command = [*server_command(), "test-cluster"]
         self._log = tempfile.TemporaryFile()  # noqa: SIM115

@@ -1,6 +1,6 @@
 """The cluster that all tests of one pytest process share.
 
-Invariant: a reset leaves a whole cluster with only the given seed and layers. One that cannot be made so is replaced.
+Invariant: a reset leaves a healthy cluster with only the given seed and layers. Otherwise, the cluster is replaced.
 """
 
 from __future__ import annotations
@@ -40,16 +40,16 @@ class SharedCluster:
 
     def __init__(self, options: Options) -> None:
         self.options = options
-        # For wide fixtures. It stays valid when the cluster is replaced.
+        # The trizone_cluster of wide fixtures. It stays valid when the cluster is replaced.
         self.lasting = Cluster(None, NOWHERE, self._get_client)
         self._latest = self.lasting
         self._connection: _Connection | None = None
-        # Those of the latest cluster, even if it has failed.
+        # The addresses of the latest cluster, even if it has failed.
         self.addresses = NOWHERE
         self._turn: ExitStack | None = None
         self._is_broken = False
         self._reports = SeedReports()
-        # Starting again for each test would only repeat this error, slowly.
+        # The InvalidUsage message of a failed start. Starting again for each test would only repeat it, slowly.
         self._invalid = ""
 
     @cached_property
@@ -70,7 +70,7 @@ class SharedCluster:
         self.options, self._invalid = options, ""
 
     def take_turn(self) -> _Connection:
-        """Keep other clients of a running cluster waiting until `end_turn`."""
+        """Connect if necessary, and lock an existing cluster against other clients until `end_turn`."""
         __tracebackhide__ = True
         connection = self._connection = self._connection or self._connect()
         if self._turn is None:
@@ -80,7 +80,7 @@ class SharedCluster:
         return connection
 
     def end_turn(self) -> None:
-        """The next reset repairs a cluster of our own, but others must not find a shared one broken."""
+        """Release the lock, first repairing an existing cluster for its other users. Our own is repaired on reset."""
         turn, self._turn = self._turn, None
         if turn is not None:
             with turn:
@@ -110,7 +110,7 @@ class SharedCluster:
             self.reset(seed, layers)
 
     def variables(self) -> dict[str, Any]:
-        """What points subprocesses and new clients at the cluster (pytest_trizone.environment)."""
+        """Return the environment variables and boto3 session that point subprocesses and new clients at the cluster."""
         values: dict[str, Any] = self.addresses.changes_to(os.environ)
         if session := self._clients.prepare():
             # The old session may have cached real credentials, and must not cache ours.
@@ -130,7 +130,7 @@ class SharedCluster:
 
     @contextmanager
     def for_test(self) -> Iterator[Cluster]:
-        """The value of trizone_cluster. Its faults end with the block."""
+        """Yield the value of trizone_cluster. Its faults are healed when the block ends."""
         cluster = self._latest = Cluster(self.take_turn().control, self.addresses, self._get_client)
         self.lasting._has_called = False
         try:
@@ -145,7 +145,7 @@ class SharedCluster:
         return self._clients.get(self.addresses, *arguments)
 
     def _repair(self) -> None:
-        """A broken cluster is kept until the next reset, because tear-down code may still need its tables."""
+        """End all faults. If that fails, keep the cluster until the next reset: teardowns may need its tables."""
         try:
             if self._connection is not None and not self._is_broken:
                 self._connection.control.call("repair")

@@ -1,4 +1,4 @@
-"""Selects the files of a seed for a cluster that cannot read them: those it would load, and those they refer to."""
+"""Selects the files to upload to a cluster that cannot read them: the seed's files, and the files they refer to."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from .errors import InvalidUsage
 # In Base64, this still fits into a request.
 SEED_BYTES_MAX: Final = 47 << 20
 FILES_MAX: Final = 1000
-# The server ignores all other files in a directory. `cdk.out` tells it that the directory is the output of `cdk synth`.
+# The server ignores all other files in a directory. `cdk.out` marks a directory as the output of `cdk synth`.
 _SEED_FILE: Final = re.compile(
     r"[^.].*\.(json|jsonl|ndjson|ya?ml|csv|tsv|template|tf)(\.gz|\.zst)?|cdk\.out", re.IGNORECASE
 )

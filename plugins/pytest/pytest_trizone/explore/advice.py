@@ -9,7 +9,7 @@ from ..request_log import Request
 from .findings import Finding, Problem, Verdict
 from .runs import Run, identities
 
-# A filter is wasteful if it has read at least so many items, and has returned at most this share of them.
+# A filter is wasteful if it reads at least FILTER_ITEMS_MIN items and returns at most FILTER_SHARE_MAX of them.
 FILTER_ITEMS_MIN: Final = 20
 FILTER_SHARE_MAX: Final = 0.25
 

@@ -1,4 +1,4 @@
-"""What exploration reports, and the words for it. Pure."""
+"""The results that exploration reports, and their messages. Pure."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from ..request_log import Request
 
 
 class Verdict(Enum):
-    """Only a FINDING fails the run."""
+    """The category of a result. Only a FINDING fails the run."""
 
     FINDING = "finding"
     ACCEPTED = "accepted"
@@ -66,7 +66,7 @@ _FAULTS: Final = {
         "store the record's eventID in the same transaction as its effect, on condition that it is new",
     ),
 }
-# What replaces those words when more is known. An empty fix leaves that of the fault.
+# For each problem: a more specific description and fix than in _FAULTS. An empty fix means the fault's fix.
 _PROBLEMS: Final = {
     Problem.APPLIED_TWICE: ("was applied twice when {cause}", ""),
     Problem.FAILED_OWN_CONDITION: (
@@ -119,12 +119,12 @@ class Finding:
 
     @property
     def identity(self) -> tuple[str, ...]:
-        """Each is reported once."""
+        """The key by which findings are deduplicated."""
         return self.kind, self.request.operation, self.request.caller or self.request.shape
 
     @property
     def name(self) -> str:
-        """Its line in the list of accepted findings. It has no line number, so that it survives edits."""
+        """The finding's entry in the file of accepted findings. It has no line number, so that it survives edits."""
         caller = self.request.caller
         function = caller.rpartition(" in ")[2] if " in " in caller else ""
         place = "::".join(filter(None, (path_of(caller), function))) or self.request.shape

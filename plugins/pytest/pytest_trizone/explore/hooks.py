@@ -31,7 +31,7 @@ from .runs import Run
 from .suite import Suite
 from .verdicts import logged_findings
 
-# A rerun may take so many times as long as the test, plus so many seconds.
+# A rerun may take TIME_LIMIT_FACTOR times as long as the test, plus TIME_LIMIT_MARGIN_S.
 TIME_LIMIT_FACTOR: Final = 5
 TIME_LIMIT_MARGIN_S: Final = 15.0
 # freezegun replaces this function in every module, but not inside a partial.
@@ -95,7 +95,7 @@ class _Recorder:
 
 
 class Replay(_Recorder):
-    """Runs the selected tests with one fault. A test also fails if only the log shows a bug."""
+    """Runs the selected tests with one fault. A passing test is failed if the request log shows a bug."""
 
     def _ended(self, item: pytest.Item, report: pytest.TestReport) -> None:  # noqa: ARG002
         run = replace(self._recording.run, includes_helpers=True)
@@ -110,7 +110,7 @@ class Replay(_Recorder):
 
 
 class Explorer(_Recorder):
-    """Raises InvalidUsage."""
+    """Records the suite, then reruns its tests with faults. The constructor raises InvalidUsage."""
 
     def __init__(self, config: pytest.Config, lifecycle: Lifecycle) -> None:
         super().__init__(lifecycle)
@@ -166,7 +166,7 @@ class Explorer(_Recorder):
         return self._recording.run
 
     def _tear_down(self, session: Any, following: pytest.Item | None) -> None:
-        """End the scopes that the following test is not in. The first run has reported their errors."""
+        """Tear down the scopes that `following` is not in. Errors are ignored, because the first run reported them."""
         capture: Any = self._config.pluginmanager.get_plugin("capturemanager")
         item = next(iter(self._tests.values()), (None,))[0]
         captured = capture.item_capture("teardown", item) if capture and item else nullcontext()
@@ -176,7 +176,7 @@ class Explorer(_Recorder):
 
     @contextmanager
     def _hiding_reports(self) -> Iterator[None]:
-        """pluggy has no public way to skip a hook."""
+        """Suppress the reporting hooks by patching pluggy, which has no public way to skip a hook."""
         manager: Any = self._config.pluginmanager
         execute = manager._inner_hookexec
 
@@ -189,7 +189,7 @@ class Explorer(_Recorder):
             yield
 
     def replay_command(self, test: str, injection: Injection) -> str:
-        """It keeps the options of this run, because they can decide which code is tested."""
+        """Return the command that replays a fault. It keeps this run's options, which can affect the code tested."""
         words = list(self._config.invocation_params.args)[::-1]
         for path in self._config.option.file_or_dir:
             with suppress(ValueError):
@@ -211,7 +211,7 @@ class Explorer(_Recorder):
     def _show(self, progress: str) -> None:
         terminal: Any = self._config.pluginmanager.get_plugin("terminalreporter")
         if terminal is not None and terminal.isatty:
-            # It goes below pytest's own progress, which pytest completes later, so the cursor returns there.
+            # Write below pytest's progress line, then move the cursor back, because pytest completes that line later.
             writer = self._config.get_terminal_writer()
             line = progress[: writer.fullwidth - 1]
             sys.stdout.write(f"\n\x1b[K{line}\x1b[A\x1b[{writer.width_of_current_line + 1}G")
@@ -227,7 +227,7 @@ class Explorer(_Recorder):
 
     @pytest.hookimpl(hookwrapper=True, tryfirst=True)
     def pytest_terminal_summary(self, terminalreporter: Any) -> Iterator[None]:
-        """After pytest's own sections, so that the findings come last."""
+        """Print the exploration's report after pytest's own sections, so that the findings come last."""
         yield
         if self._is_exploring:
             color = "red" if self._report.of(Verdict.FINDING) else "green"
@@ -239,7 +239,7 @@ class Explorer(_Recorder):
 
 
 def hooks_for(config: pytest.Config, lifecycle: Lifecycle) -> Replay | Explorer:
-    """A replay takes precedence, because --trizone-explore may be in `addopts`. Raises pytest.UsageError."""
+    """Return the hooks to register. Replay wins, as --trizone-explore may be in `addopts`. Raises UsageError."""
     token, budget_s = config.option.trizone_replay, config.option.trizone_budget
     if budget_s is not None and not budget_s > 0:
         raise pytest.UsageError("--trizone-budget must be a positive number of seconds")

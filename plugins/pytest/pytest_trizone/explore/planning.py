@@ -25,9 +25,9 @@ class Injection:
 
     kind: str
     operation: str
-    # Among the requests with this operation to which the fault can apply, from 1.
+    # The 1-based position among the requests with this operation to which the fault can apply.
     position: int
-    # For a stale read: the first write that it misses, among all writes, from 1.
+    # For a stale read: the 1-based position, among all writes, of the first write that the read misses.
     missed_write: int = 1
 
     def __str__(self) -> str:
@@ -35,7 +35,7 @@ class Injection:
 
     @classmethod
     def parse(cls, text: str) -> Injection:
-        """Raises ValueError."""
+        """Parse the argument of --trizone-replay. Raises ValueError."""
         match = re.fullmatch(r"([a-z-]+):(\w+):([1-9][0-9]*)(?::([1-9][0-9]*))?", text)
         if match is None or match[1] not in KINDS or (match[4] and match[1] not in STALE):
             raise ValueError(f"expected the token of a finding, such as lost-response:UpdateItem:1, not {text!r}")
@@ -49,11 +49,11 @@ class Injection:
 
 @dataclass(frozen=True, slots=True)
 class Trial:
-    """A rerun that is worth trying. `request` is the one that the fault aims at, as it was recorded."""
+    """A planned rerun with one fault. `request` is the targeted request, as recorded in the run without faults."""
 
     injection: Injection
     request: Request
-    # How the test has reached the request's line.
+    # The call path from the test to the request, innermost first.
     lines: tuple[str, ...]
     # Whether the call that sends the request also writes.
     call_writes: bool
@@ -62,12 +62,12 @@ class Trial:
 
     @property
     def combination(self) -> tuple[str, ...]:
-        """It leaves out the table, because many suites give each test a table with a random name."""
+        """The fault, calling line and request shape. The table is omitted, because many suites use random names."""
         return self.injection.kind, self.request.caller, self.request.shape
 
 
 def trials_in(run: Run) -> Iterator[Trial]:
-    """The first trial of each fault for each way in which the application sends a request."""
+    """Yield one trial per fault, request shape and call path of the application, for the first such request."""
     positions, writes, seen = Counter[tuple[str, str]](), _Writes(), set()
     for at, request in enumerate(run.requests):
         for kind in request.faults:
@@ -81,7 +81,7 @@ def trials_in(run: Run) -> Iterator[Trial]:
                 injection = Injection(kind, request.operation, positions[kind, request.operation], missed_write)
                 yield Trial(injection, request, lines, request.is_write or run.call_writes(at))
         if request.is_write:
-            # What a test stores by itself stands for data that has been there for a long time.
+            # Data that the test itself writes represents old data, which a stale read would not miss.
             writes.add(request, is_relevant=request.outcome == "ok" and run.is_application(request))
 
 
@@ -109,7 +109,7 @@ class _Writes:
             self._latest |= dict.fromkeys([*identities(write.keys), *values, *write.tables], self._count)
 
     def latest_for(self, read: Request) -> int:
-        """0 if the application has written nothing that the read could return."""
+        """Return the number of the application's latest write that the read could return, or 0 if there is none."""
         subjects: list[object] = [*identities(read.keys)] or [*read.tables]
         if read.operation == "Query" and not read.index and isinstance(read.values, Mapping) and read.values:
             subjects = [(table, json.dumps(value)) for table in read.tables for value in read.values.values()]
@@ -120,7 +120,7 @@ class Plan:
     """Collects the trials of a suite's passing tests."""
 
     def __init__(self) -> None:
-        # By combination, and by the way in which it was reached.
+        # The best trials by combination, then by call path.
         self._trials: dict[tuple[str, ...], dict[tuple[str, ...], list[Trial]]] = {}
         self._transactional_tables: set[str] = set()
 
@@ -135,7 +135,9 @@ class Plan:
             del similar[TESTS_PER_COMBINATION_MAX:]
 
     def rounds(self) -> list[list[Trial]]:
-        """Each round tries each combination once, so that a short time budget still covers many of them."""
+        """Group the trials into rounds with one trial per combination, so that a short budget covers many
+        combinations.
+        """
         chosen = [_choose(ways) for ways in self._trials.values()]
         return [
             [trials[number] for trials in chosen if number < len(trials) and self._can_happen(trials[number])]
@@ -143,16 +145,16 @@ class Plan:
         ]
 
     def _can_happen(self, trial: Trial) -> bool:
-        """Only a transaction that writes causes conflicts."""
+        """Whether the fault is realistic. A conflict requires that some write transaction uses the table."""
         return trial.injection.kind != "conflict" or not self._transactional_tables.isdisjoint(trial.request.tables)
 
 
 def _preference(trial: Trial) -> tuple[bool, int]:
-    """Tests that take about as long keep their order, so that the plan rarely depends on timing."""
+    """Sort key: calls that write, then fast tests. Durations are coarse, so the plan rarely depends on timing."""
     return not trial.call_writes, int(trial.duration_s).bit_length()
 
 
 def _choose(ways: Mapping[tuple[str, ...], list[Trial]]) -> list[Trial]:
-    """One function of a data layer serves many callers, so different ways to it come before different tests."""
+    """Order trials so that distinct call paths come before repeats, since one function can serve many callers."""
     ranked = [(rank, trial) for similar in ways.values() for rank, trial in enumerate(similar)]
     return [trial for _, trial in sorted(ranked, key=lambda one: (one[0], _preference(one[1])))]

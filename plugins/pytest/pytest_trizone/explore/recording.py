@@ -1,4 +1,4 @@
-"""Runs around each pytest test: sets the rule of a fault, and collects the test's requests and its failure."""
+"""Runs around each pytest test: installs the fault rule, and collects the test's requests and its failure."""
 
 from __future__ import annotations
 
@@ -39,14 +39,14 @@ class Recording:
         self.run = Run((), source_of=lifecycle.callers.source_of, obstacle="tests that do not use the cluster")
 
     def start(self) -> None:
-        """Call it after the reset, and before the fixtures of function scope. Raises TrizoneError."""
+        """Start recording, after the reset and before the function-scoped fixtures. Raises TrizoneError."""
         call = self._lifecycle.shared.call
         self._cursor, self._lifecycle.callers.origins = call("requests", last=0)["cursor"], {}
         if self._injection is not None:
             self._fault = call("request_fault", **self._injection.rule)["fault"]
 
     def stop(self) -> None:
-        """Call it before the tear-down."""
+        """Collect the requests and remove the fault. Call it before the teardown."""
         if self._cursor is None:
             return
         shared, callers = self._lifecycle.shared, self._lifecycle.callers
@@ -63,7 +63,7 @@ class Recording:
         self.run, self._cursor = replace(self.run, obstacle=obstacle), None
 
     def _collect(self) -> str:
-        """Returns why the log is incomplete, or ""."""
+        """Read the test's requests from the log. Returns why the log is incomplete, or ""."""
         requests: list[Request] = []
         self.run = replace(self.run, requests=requests)
         for _ in range(round(DELIVERY_WAIT_S_MAX / DELIVERY_POLL_S)):
@@ -80,7 +80,7 @@ class Recording:
         return ""
 
     def _awaits_delivery(self) -> bool:
-        """A delivery is logged when it ends, after the requests of its function."""
+        """Whether a stream delivery is still to be logged. It is logged when it ends, after its function's requests."""
         run = self.run
         if self._injection is not None and self._injection.kind == "duplicate":
             return not run.injections
@@ -88,7 +88,7 @@ class Recording:
         return bool(others) and others[-1].operation != DELIVERY
 
     def fail(self, error: BaseException | None, text: str) -> None:
-        """Only the first failure counts. `text` describes it if there is no exception."""
+        """Record the test's first failure, and ignore later ones. `text` describes it if there is no exception."""
         if self.run.failure is None:
             failure = Failure(_summary(text), text) if error is None else self._failure_of(error)
             # Once the recording has started, `stop` replaces this obstacle.
@@ -115,7 +115,7 @@ def _summary(text: str) -> str:
 
 @contextmanager
 def time_limit(seconds: float) -> Iterator[None]:
-    """Fail the test that is running after this time, unless it is 0. A fault can make an application wait forever."""
+    """Fail the running test after `seconds` (0 for no limit), because a fault can make an application hang."""
     timers: Any = signal
     is_possible = hasattr(timers, "setitimer") and threading.current_thread() is threading.main_thread()
     # If the timer is already running, another plugin limits the test.
@@ -127,7 +127,7 @@ def time_limit(seconds: float) -> Iterator[None]:
         pytest.fail(f"did not finish within {seconds:.0f} s")
 
     previous = signal.signal(timers.SIGALRM, expire)
-    # It repeats, because a bare `except:` swallows the failure.
+    # The timer repeats, because a bare `except:` could swallow the failure.
     timers.setitimer(timers.ITIMER_REAL, seconds, seconds / 3)
     try:
         yield

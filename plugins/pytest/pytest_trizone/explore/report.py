@@ -30,7 +30,7 @@ _SECTIONS: Final = {
 
 
 def read_accepted(path: Path, *, may_be_missing: bool) -> frozenset[str]:
-    """The names (Finding.name) in the file. Raises InvalidUsage."""
+    """Return the names (Finding.name) in the file of accepted findings. Raises InvalidUsage."""
     try:
         text = path.read_text(encoding="utf-8-sig")
     except (OSError, UnicodeError) as error:
@@ -48,7 +48,7 @@ def read_accepted(path: Path, *, may_be_missing: bool) -> frozenset[str]:
 
 
 def require_writable(path: Path) -> None:
-    """Raises InvalidUsage now, instead of after the exploration."""
+    """Raise InvalidUsage if the report cannot be written, so that the error comes before the exploration."""
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         path.open("w").close()
@@ -59,12 +59,12 @@ def require_writable(path: Path) -> None:
 @dataclass(slots=True)
 class Report:
     accepted: frozenset[str] = frozenset()
-    # None for a command.
+    # None if a command is explored instead of a test suite.
     tests: int | None = None
     requests: int = 0
     reruns: int = 0
     seconds: float = 0.0
-    # How much was not explored, by what it is and why.
+    # The number of things that were not explored, by a description that includes the reason.
     left_out: dict[str, int] = field(default_factory=dict)
     _results: dict[tuple[object, ...], Finding] = field(default_factory=dict)
 
@@ -113,7 +113,7 @@ class Report:
         return f"{', '.join(tests + done)} in {self.seconds:.1f} s: {results}"
 
     def write(self, json_file: Path | None, junit_file: Path | None) -> None:
-        """Raises InvalidUsage."""
+        """Write the requested report files. Raises InvalidUsage."""
         for path, render in ((json_file, self._json), (junit_file, self._junit)):
             try:
                 if path is not None:
@@ -127,7 +127,7 @@ class Report:
         return json.dumps({**totals, "left_out": self.left_out, "results": results}, indent=2).encode() + b"\n"
 
     def _junit(self) -> bytes:
-        """Findings are failures, and the other results are skipped cases."""
+        """Render JUnit XML, in which findings are failures and the other results are skipped cases."""
         root = Element("testsuites")
         suite = SubElement(root, "testsuite", name="trizone-explore", time=f"{self.seconds:.3f}")
         summary = SubElement(suite, "testcase", classname="trizone", name="exploration")
@@ -180,5 +180,5 @@ def _counted(count: int, noun: str) -> str:
 
 
 def _printable(text: str) -> str:
-    """Test names and error messages may contain the control characters of a terminal, which XML forbids too."""
+    """Escape control characters in test names and error messages. Terminals interpret them, and XML forbids them."""
     return "".join(one if one.isprintable() else repr(one)[1:-1] for one in text)

@@ -1,4 +1,4 @@
-"""What one run of a test or a command has sent, and how it ended. Pure."""
+"""The requests and the outcome of one run of a test or a command. Pure."""
 
 from __future__ import annotations
 
@@ -21,8 +21,6 @@ Paging = Literal["ignores", "loops", "passes on", "delegates"]
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """Why a test or a command has failed."""
-
     # One line for the report.
     summary: str
     # The text in which an injected error would show if it had reached the test.
@@ -35,17 +33,17 @@ class Failure:
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """Requests are referred to by their position in `requests`."""
+    """One run of a test or a command. Methods identify a request by its index in `requests`."""
 
     requests: Sequence[Request]
     failure: Failure | None = None
     # By the SDK's invocation id, for the requests of the pytest process.
     origins: Mapping[str, Origin] = field(default_factory=dict)
-    # For a suite that keeps its application in the test files.
+    # Whether helpers count as application code, for a suite that keeps its application in the test files.
     includes_helpers: bool = False
     # Returns the text of the function around a calling line, or "".
     source_of: Callable[[str], str] = lambda _: ""
-    # Why this run cannot be judged, if it cannot.
+    # Why this run cannot be evaluated. Empty if it can.
     obstacle: str = ""
 
     def origin(self, request: Request) -> Origin:
@@ -56,7 +54,7 @@ class Run:
         return source == "application" or (source == "helper" and self.includes_helpers)
 
     def paging(self, request: Request) -> Paging:
-        """What the code that sends a read appears to do about further pages. The log cannot show its intent."""
+        """Guess from its source how the code that sent a read handles further pages. The log cannot show this."""
         texts = [self.source_of(line) for line in self.origin(request).lines]
         if self.origin(request).is_paginated or any(map(_PAGINATOR.search, texts[:1])):
             return "delegates"
@@ -87,5 +85,5 @@ class Run:
 
 
 def identities(keys: Iterable[Json]) -> set[str]:
-    """The items that a request names, in a form that can be compared."""
+    """Return a comparable string for each item key."""
     return {json.dumps(key, sort_keys=True) for key in keys}

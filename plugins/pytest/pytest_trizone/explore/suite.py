@@ -29,7 +29,7 @@ class Suite:
         self._report = report
         self._runner = runner
         self._order: dict[str, int] = {}
-        # With the advice. The second is used if no request comes from outside the test files.
+        # A plan and its advice for each value of `includes_helpers`. True is used if all requests come from test files.
         self._plans = {includes_helpers: (Plan(), list[Finding]()) for includes_helpers in (False, True)}
         self._includes_helpers = True
         self._requests_of_tests = {False: 0, True: 0}
@@ -97,7 +97,7 @@ class Suite:
         return replace(self._runner.rerun(trial.test, injection), includes_helpers=self._includes_helpers)
 
     def _doubt(self, trial: Trial, run: Run, why: str) -> None:
-        """The test is flaky, unless something else has spoiled this run."""
+        """Report the trial's test as flaky. If the run cannot be evaluated, count it as left out instead."""
         if run.obstacle:
             self._report.leave_out(run.obstacle)
             return

@@ -1,4 +1,4 @@
-"""Decides what a run with a fault says about the application. Pure."""
+"""Evaluates a run with an injected fault, to find bugs in the application. Pure."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from .runs import Run, identities
 _FAILED_CONDITIONS: Final = frozenset(
     ("ConditionalCheckFailedException", "DuplicateItemException", "ConditionalCheckFailed", "DuplicateItem")
 )
-# If a failure mentions this, the application has passed the fault on, and has not mistaken it for something else.
+# If a failure matches its fault's pattern, the application propagated the error instead of misinterpreting it.
 _SIGNS: Final = {
     "lost-response": re.compile(r"InternalServerError|Internal server error"),
     "conflict": re.compile(r"Transaction(Conflict|Cancel| cancel| is ongoing)"),
@@ -23,9 +23,10 @@ _SIGNS: Final = {
 
 
 def judge(run: Run, *, call_wrote: bool = False) -> Finding | None:
-    """For a run with one fault, or with one fault on all requests of one shape. None if the run has survived it.
+    """Evaluate a run with an injected fault. Returns None if the application handled it, or if nothing was injected.
 
-    `call_wrote` says that the call which the fault has hit went on to write in the run without faults.
+    The fault may have hit one request, or all requests of one shape. `call_wrote` is whether the affected call into the
+    application also wrote in the run without faults.
     """
     if not run.injections:
         return None
@@ -33,7 +34,7 @@ def judge(run: Run, *, call_wrote: bool = False) -> Finding | None:
     if failure is None:
         return logged
     hit = run.requests[at]
-    # A server error may be wrapped in any other, but a conflict that becomes "sold out" has been mistaken.
+    # Wrapping a server error in another error is fine, but turning a conflict into, say, "sold out" is a bug.
     text = failure.detail + (failure.cause if hit.fault == "lost-response" else "")
     is_passed_on = hit.fault in _SIGNS and _SIGNS[hit.fault].search(text) and not failure.is_crash
     # An application that raises an error for unprocessed entries has not lost them silently.
@@ -50,7 +51,7 @@ def judge(run: Run, *, call_wrote: bool = False) -> Finding | None:
 
 
 def logged_findings(run: Run) -> Iterator[Finding]:
-    """The bugs that the log shows, whether or not a test has noticed them."""
+    """Yield the bugs that the request log shows, whether or not the test failed."""
     # The position of the last read and of the last write of each item.
     last = {(one.is_write, item): at for at, one in enumerate(run.requests) for item in identities(one.keys)}
     continued = _start_keys(run)
@@ -79,7 +80,7 @@ def _start_keys(run: Run) -> set[str]:
 
 
 def _is_last_page(page: Request, start_keys: set[str]) -> bool:
-    """Whether there was a next page, and nobody asked for it."""
+    """Whether the application stopped at this page although there was a next page."""
     return bool(page.last_key) and start_keys.isdisjoint(identities([{"key": page.last_key}]))
 
 
@@ -92,7 +93,7 @@ def _problem_of_retry(run: Run, at: int) -> Problem | None:
                 return Problem.APPLIED_TWICE
             if _FAILED_CONDITIONS.isdisjoint((retry.outcome, *retry.reasons)):
                 return None
-            # An application that looks at the item can recognize its own write. Only a test can tell if it does.
+            # An application that reads the item may recognize its own write. Only the test's result shows if it does.
             is_inspected = retry.returns_stored or any(_reads(one, retry) for one in run.rest_of_call(later))
             return None if is_inspected and run.failure is None else Problem.FAILED_OWN_CONDITION
     return None
@@ -104,7 +105,7 @@ def _reads(request: Request, write: Request) -> bool:
 
 
 def _repeated_write(run: Run, at: int) -> Request | None:
-    """A write of the second delivery that repeats an earlier one, and has changed its item again."""
+    """Return a write before position `at` that repeats an earlier write and changed its item again, or None."""
     earlier = set()
     for request in run.requests[:at]:
         # A new timestamp does no harm, but a second increment does, even if its request has another token.
