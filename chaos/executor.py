@@ -31,8 +31,6 @@ FAULT_ERRORS = (TargetError, CommandError, NoVictim, OSError)
 
 @dataclass(slots=True, eq=False)
 class InjectedFault:
-    """One injection of a fault, active or finished."""
-
     planned: PlannedFault
     began_s: float
     state: FaultState = field(default_factory=FaultState)
@@ -53,7 +51,7 @@ class Executor:
         on_idle: Callable[[], None],
         is_settled: Callable[[], bool] = lambda: True,
     ) -> None:
-        """`on_idle` is called between steps and may raise to end the run. `is_settled` gates `when_settled` faults."""
+        """`on_idle` runs between steps and may raise to end the run. `when_settled` faults wait for `is_settled`."""
         self._is_settled = is_settled
         self._arena = arena
         self._pending = list(planned)
@@ -65,8 +63,8 @@ class Executor:
         self.problems: list[str] = []
         self._waited_since_s: float | None = None
         self._leaderless_since_s: float | None = None
-        # How late the last fault was injected. Later faults are delayed by as much, so that slow restarts do not make
-        # two outages overlap that were planned one after the other.
+        # How late the last fault was injected. Later faults are delayed by the same amount, so that a slow restart does
+        # not make two consecutive outages overlap.
         self._late_s = 0.0
 
     def run(self, seconds: float) -> None:
@@ -84,9 +82,7 @@ class Executor:
             time.sleep(self._pause_s())
 
     def _is_ready(self, planned: PlannedFault) -> bool:
-        """Whether a due fault may start. After SETTLE_TIMEOUT_S, a `when_settled` fault is reported and starts
-        anyway.
-        """
+        """Whether a due fault may start. A `when_settled` fault waits for at most SETTLE_TIMEOUT_S."""
         if not planned.fault.when_settled or (not self._running and self._is_settled()):
             self._waited_since_s = None
             return True
@@ -171,7 +167,7 @@ class Executor:
         try:
             running.planned.fault.heal(self._arena, running.state)
         except Exception as error:
-            # Catch everything, because the other faults must still be healed. This one is retried later.
+            # Catch everything, because the other faults must still be healed. `heal_all` retries this fault.
             if running not in self.unhealed:
                 self.unhealed.append(running)
             self._report_problem(

@@ -89,7 +89,7 @@ def _locks(expect: Expectations, locks: Locks | None) -> list[Expectation]:
 
 
 def _throttling(percent_max: float, hot_writes: HotThrottling | None) -> list[Expectation]:
-    """Check that the hot partition was throttled before it split, and by at most `percent_max` afterwards."""
+    """Check that hot writes were throttled before the split, and at most `percent_max` percent of them after it."""
     wanted = "at least one hot write before its partition splits"
     if hot_writes is None:
         return [_expectation("throttled", wanted, "the partition did not split", False)]

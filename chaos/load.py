@@ -84,9 +84,7 @@ class WorkloadRunner:
         self._running = asyncio.run_coroutine_threadsafe(self._run(), self._loop)
 
     def stop(self) -> None:
-        """Stop the clients and wait for their last responses. Raises TargetError on timeout, or a client's own
-        error.
-        """
+        """Stop the clients and await their last responses. Raises TargetError on timeout, or a client's error."""
         if self._running is None:
             return
         for session in self._sessions:
@@ -136,7 +134,8 @@ class WorkloadRunner:
         if self._spec.regions is not None:
             self._workloads.append(Regions(self._sessions, regions_of(self._target), self._spec.regions, self._seed))
         if self._spec.everything is not None:
-            # This comes last: its setup needs the table's replicas, and its check needs the restores to be finished.
+            # `everything` must follow `regions` and `backups`: its setup needs the table's replicas, and its check
+            # needs the restores to be finished.
             backups = next(workload for workload in self._workloads if isinstance(workload, Backups))
             data, think_ms = regions_of(self._target).data, self._spec.everything.think_ms
             self._workloads.append(Everything(self._sessions, backups, data, seed=self._seed, think_ms=think_ms))
@@ -166,7 +165,7 @@ class WorkloadRunner:
         found: list[Verdict] = []
         for workload in self._workloads:
             found += await workload.check()
-        # Each region has only one router, which reads from only one replica, so the regions are compared instead.
+        # With several regions, each has one router and so reads one replica. `Regions` compares the regions instead.
         if self._spec.regions is None:
             roster = self._target.roster
             # A node that holds no data partition cannot serve a read.

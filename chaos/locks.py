@@ -43,8 +43,6 @@ class Lock:
 
 
 class LockWatch:
-    """Collects the transaction locks of one run."""
-
     def __init__(self, target: Target, certificates: Certificates | None = None) -> None:
         self._target = target
         self._channels = Channels({}, certificates)

@@ -42,7 +42,7 @@ def totals(operations: Sequence[Operation]) -> list[Total]:
 
 
 def with_requests(move: Move, operations: Iterable[Operation]) -> Move:
-    """Return the move with statistics of the requests that were in flight during it."""
+    """Return a copy of `move` with statistics of the requests that were in flight during the move."""
     during = [one for one in operations if one.began_s <= move.ended_s and one.ended_s >= move.began_s]
     figures = _statistics(during)
     return replace(move, requests=len(during), failed_requests=len(during) - figures["ok"], p99_ms=figures["p99_ms"])
@@ -91,8 +91,8 @@ def gaps(
 
     `led_by_victims` maps a fault's index to the partitions that its victims led when it began. Only probes count,
     because the other clients wait for their responses. A partition in which no probe succeeded still gets a row, so
-    that it is not mistaken for an unprobed one. Each key is measured separately, because a split may separate the keys,
-    and the worst one counts.
+    that it does not look unprobed. A split may separate a partition's keys, so each key is measured and the longest gap
+    counts.
     """
     successes: dict[tuple[str, int], dict[str, list[float]]] = defaultdict(dict)
     for operation in operations:
@@ -121,9 +121,9 @@ def gaps(
 def slowest_writes(
     operations: Sequence[Operation], faults: Sequence[FaultSpan], led_by_victims: Mapping[int, frozenset[int]]
 ) -> dict[int, float]:
-    """Map each fault's index to the p99 write latency (ms) during it, in the slowest partition that its victims led.
+    """Map each fault's index to the p99 write latency (ms) of the slowest partition that its victims led.
 
-    A fault during which no such write succeeded is omitted.
+    Only writes during the fault count. A fault is omitted if none of them succeeded.
     """
     found = {}
     for number, fault in enumerate(faults):

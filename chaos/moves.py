@@ -1,7 +1,6 @@
 """Derives replica moves from successive layouts of the cluster. Pure.
 
-A move's times are those at which it was observed, so one that starts and ends between two layouts has a duration of
-zero.
+Moves are timed by observation, so a move that starts and ends between two layouts has a duration of zero.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ class MoveLog:
 
     @property
     def moves(self) -> list[Move]:
-        """All moves in the order in which they started. An unfinished one ends when it was last seen."""
+        """All moves, ordered by start time. An unfinished move ends at the time it was last seen."""
         return sorted([*self._ended, *self._running.values()], key=lambda move: (move.began_s, move.partition))
 
     def note(self, layout: pb.Catalog, at_s: float) -> None:

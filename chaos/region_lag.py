@@ -30,7 +30,7 @@ class Outage(NamedTuple):
 
 
 def behind_ms(beats: Sequence[Beat], seen: int, at_s: float) -> float:
-    """Return how long before `at_s` the first heartbeat after number `seen` was acknowledged, or 0 if it was not."""
+    """Return the age at `at_s` of the first acknowledged heartbeat after number `seen`, or 0 if there is none."""
     first = bisect_right(beats, seen, key=lambda beat: beat.number)
     return round(max(0.0, at_s - beats[first].ended_s) * 1000, 1) if first < len(beats) else 0.0
 
@@ -69,7 +69,7 @@ def check_outages(outages: Sequence[Outage], beats: Mapping[str, Sequence[Beat]]
                 continue
             for target in left:
                 samples = [one for one in pairs.get((source, target), ()) if one.is_answered and one.at_s <= ended_s]
-                # The margin covers rounding: a target that lacks the first heartbeat is complete until exactly then.
+                # A target that lacks the first heartbeat is complete up to exactly `done_s[0]`. 0.01 covers rounding.
                 if target != source and not any(_complete_until_s(one) > done_s[0] + 0.01 for one in samples):
                     wrong.append(f"{target} received no writes from {source} while {lost} was down")
     detail = f"longest time without a write: {max(gaps_s) * 1000:.0f} ms" if gaps_s else "all regions were down"

@@ -35,8 +35,6 @@ _TIMING = frozenset(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FaultSpan:
-    """One injection of a fault, from its start to its end."""
-
     name: str  # the fault's type, such as kill or pause
     victim: str  # a description of the victims, such as "n2" or "n1 | n2, n3"
     began_s: float
@@ -135,8 +133,6 @@ class Verdict:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Expectation:
-    """One expectation of the scenario, and what was measured."""
-
     name: str  # such as "write_gap_ms"
     wanted: str  # such as "p99 at most 1000 ms"
     measured: str  # such as "640 ms over 50 faults"
@@ -145,9 +141,10 @@ class Expectation:
     @computed_field  # type: ignore[prop-decorator]
     @property
     def category(self) -> Literal["correctness", "timing", "effect"]:
-        """The kind of expectation. An `effect` is a lower bound, and a run that misses one has tested too little.
+        """The kind of expectation. An `effect` is a lower bound on a fault's impact, without which a run tests too
+        little.
 
-        The category is derived instead of stored, so that results from earlier versions have it too.
+        The category is derived instead of stored, so that it is also available for results from earlier versions.
         """
         if "at least" in self.wanted:
             return "effect"
@@ -200,8 +197,6 @@ class RegionLag:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Event:
-    """An entry in the report's event log."""
-
     at_s: float
     kind: str  # fault, heal, process, leader, move, split, note, error
     text: str
@@ -223,8 +218,6 @@ class Total:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Cluster:
-    """The cluster under test."""
-
     against: str  # local or compose
     nodes: dict[str, str]  # the AZ of each node
     routers: dict[str, str]
@@ -267,7 +260,7 @@ class RunResult:
     # None if the load never started.
     machine_load: MachineLoad | None = None
     moves: tuple[Move, ...] = ()
-    # The nodes that the scenario added, with their AZs. `cluster.nodes` has those that the run started with.
+    # The AZ of each node that the scenario added. The initial nodes are in `cluster.nodes`.
     added_nodes: dict[str, str] = field(default_factory=dict)
     splits: tuple[Split, ...] = ()
 
@@ -275,7 +268,7 @@ class RunResult:
     @property
     def correctness(self) -> Literal["passed", "failed", "undecided"]:
         """Whether the cluster behaved correctly, however slowly. Undecided if the run could not show that."""
-        # An aborted run misses expectations only because it never got that far.
+        # Ignore the missed expectations of an aborted run, which ended before it could meet them.
         is_missed = self.missed("correctness") and not self.broke
         if is_missed or any(one.decided and not one.held for one in self.verdicts):
             return "failed"
@@ -296,7 +289,6 @@ class RunResult:
         return self.cluster.nodes | self.added_nodes
 
     def missed(self, category: str) -> list[str]:
-        """The names of the expectations of one category that did not hold."""
         return list(dict.fromkeys(one.name for one in self.expectations if one.category == category and not one.held))
 
 

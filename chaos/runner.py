@@ -47,7 +47,7 @@ WARM_UP_S = 1.0
 # How long the load continues after the replicas have caught up, to reveal delayed failures.
 COOL_DOWN_S = 2.0
 POLL_INTERVAL_S = 0.1
-# Leadership is stable after this long without a change. It exceeds a node's delay before a leadership transfer.
+# Leadership counts as stable after this long without a change. Nodes start a leadership transfer sooner than this.
 SETTLED_S = 2.5
 SETTLED_TIMEOUT_S = 20.0
 
@@ -64,8 +64,6 @@ class RunProgress:
 
 
 class Run:
-    """One run of a scenario against a target."""
-
     def __init__(
         self,
         scenario: Scenario,

@@ -109,7 +109,7 @@ class EverythingSpec(Section):
 
 
 class EncryptionSpec(Section):
-    """Encrypts the table, then alternately changes its KMS key and rotates the root key. `pause_ms` precedes each."""
+    """Encrypts the table, then alternates KMS key changes and root key rotations, each after `pause_ms`."""
 
     pause_ms: ThinkMs = 1000
 
@@ -122,7 +122,7 @@ class EventualSpec(Section):
 
 
 class ProbesSpec(Section):
-    """Open-loop probes, in requests per second and key. With more keys, probes also reach both halves of a split."""
+    """Open-loop probes. Rates are requests per second per key. More keys help to probe both halves of a split."""
 
     keys_each: Annotated[int, Field(ge=1, le=16)] = 1
     writes: Rate = 20
@@ -193,7 +193,7 @@ class Expectations(Section):
     recovered_transactions: int | None = Field(default=None, ge=0)
     # The most requests that may be refused, have an unknown outcome, or not be sent.
     failed_requests: int | None = Field(default=None, ge=0)
-    # The `hot` partition must be throttled and then split. At most this percentage may be throttled afterwards.
+    # The maximum percentage of `hot` writes throttled after the split. Requires throttling before the split.
     throttled_percent_after_split: float | None = Field(default=None, ge=0, le=100)
     # Maps a fault's name to the status with which its victims must exit. Any other exit fails the run.
     node_exits: dict[str, int] = Field(default_factory=dict)
@@ -206,8 +206,6 @@ class Expectations(Section):
 
 
 class Scenario(Section):
-    """The contents of a scenario file."""
-
     name: str = Field(pattern=r"^[a-z0-9-]{1,64}$")
     about: str = Field(min_length=10, max_length=600)
     # The period in which faults can start. The workload continues until they are healed and replicas have caught up.
@@ -219,22 +217,19 @@ class Scenario(Section):
 
     @property
     def encrypts_all(self) -> bool:
-        """Whether its cluster encrypts every table."""
+        """Whether the scenario's cluster encrypts every table."""
         return SecuritySettings.model_validate(self.settings.get("security") or {}).encryption == "all"
 
     @property
     def needs_injection(self) -> bool:
-        """Whether any fault uses the nodes' fault injection service."""
         return any(fault.uses_injection for fault in self.faults)
 
     @property
     def needs_containers(self) -> bool:
-        """Whether the scenario can run only against containers."""
         return any(part.needs_containers for fault in self.faults for part in fault.parts)
 
     @property
     def needs_local(self) -> bool:
-        """Whether the scenario can run only against local processes."""
         parts = [part for fault in self.faults for part in fault.parts]
         return bool(self.workload.regions or self.workload.encryption) or any(part.needs_local for part in parts)
 
@@ -281,7 +276,6 @@ def load_file(path: Path) -> Scenario:
 
 
 def names() -> list[str]:
-    """Return the names of the built-in scenarios."""
     return sorted(path.stem for path in FOLDER.glob("*.yaml"))
 
 

@@ -25,7 +25,6 @@ class Span:
 
 
 def parse(value: Any) -> Span:
-    """Parse a YAML value as a span. Raises ValueError if it is invalid."""
     if isinstance(value, Span):
         return value
     if isinstance(value, bool) or not isinstance(value, int | float | str):

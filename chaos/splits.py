@@ -41,7 +41,7 @@ class SplitLog:
 
 
 def with_throttling(split: Split, operations: Iterable[Operation]) -> Split:
-    """Return the split with the number of requests that were throttled shortly before and after it."""
+    """Return a copy of `split` with the number of requests throttled within AROUND_S before and after the split."""
     offsets_s = [one.ended_s - split.at_s for one in operations if one.is_throttled]
     before = sum(-AROUND_S <= offset_s < 0 for offset_s in offsets_s)
     return replace(split, throttled_before=before, throttled_after=sum(0 <= one < AROUND_S for one in offsets_s))

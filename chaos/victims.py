@@ -75,7 +75,7 @@ class ClusterView:
         return list(dict.fromkeys(member.az for member in self.members))
 
     def up(self, names: Sequence[str]) -> list[str]:
-        """Return the named processes that are running, or all of them if none is."""
+        """Return the named processes that are running, or all of `names` if none is running."""
         return [name for name in names if name not in self.down] or list(names)
 
     def in_az(self, az: str) -> list[str]:
@@ -177,7 +177,6 @@ def choose(text: str, view: ClusterView, rng: random.Random) -> list[str]:
 
 
 def is_valid(text: str) -> bool:
-    """Whether `text` is a valid victim expression."""
     for pattern, rule in _RULES:
         match = pattern.fullmatch(text)
         if match is not None:

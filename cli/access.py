@@ -110,7 +110,6 @@ def link_lines(settings: ClusterSettings) -> list[str]:
 
 
 def show_access(folder: ClusterFolder, settings: ClusterSettings) -> None:
-    """Print how to connect to a secure cluster."""
     if settings.security.access_file:
         say(f"users     {settings.security.access_file} (reloaded when it changes)")
     say(f'connect   eval "$({TRIZONE} env{folder.option})" sets these variables:')

@@ -50,7 +50,7 @@ def background_warnings(
 
 
 def access_warnings(settings: ClusterSettings, routers: Sequence[RouterSettings], cluster_id: str) -> list[str]:
-    """Return the routers' policy warnings, and any changes to the access file or a link's policy that they refused."""
+    """Return the routers' policy warnings, and a line for each router that rejected an access or policy change."""
     if not (settings.security.access_file and routers):
         return []
 

@@ -15,14 +15,12 @@ from local.settings.security import is_secured
 from runtime.system.machine import SOCKET_TABLES
 from topology.settings.cluster import ClusterSettings
 
-# Whether a router can tell which user owns a connection. If so, it supplies the token itself.
+# Whether a router can identify the user who owns a connection. Such a router supplies the fault token itself.
 _IDENTIFIES_USERS = bool(SOCKET_TABLES)
 
 
 def console_link(folder: ClusterFolder, *, is_terminal: bool, identifies_users: bool = _IDENTIFIES_USERS) -> str:
-    """Return the URL of the first router's console. For a terminal, it includes the fault token if the page needs
-    it.
-    """
+    """Return the URL of the first router's console. On a terminal, add the fault token if the page needs it."""
     settings = folder.settings()
     link = settings.console_of(settings.routers[0])
     if is_terminal and not is_secured(settings):

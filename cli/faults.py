@@ -63,7 +63,6 @@ class _Cluster:
         self._certificates = operator_certificates(folder.settings())
 
     def require_node(self, name: str) -> str:
-        """Return `name`, or raise CommandError if it is not a node."""
         if name not in self.nodes:
             raise unknown_name("node", name, self.nodes)
         return name

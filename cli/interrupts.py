@@ -21,7 +21,7 @@ _IS_THE_COMMAND = os.path.basename(sys.argv[0] if hasattr(sys, "argv") and sys.a
 
 
 def _exit_now(number: int, frame: FrameType | None) -> None:
-    """Exit without an exception, which an import would wrap in another one, causing a traceback."""
+    """Exit without raising, because an import would wrap KeyboardInterrupt and cause a traceback."""
     del number, frame
     os._exit(EXIT_INTERRUPTED)
 

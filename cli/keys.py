@@ -84,7 +84,7 @@ def _seconds(duration: str) -> int:
 def _fetch_report(folder: ClusterFolder, request: Json, region: str) -> Json:
     settings, cluster_id = folder.settings(), folder.cluster_id()
     try:
-        # Routers save their counts only every few seconds, so the end of a load would be missing.
+        # Make the routers save their counts now. They normally save every few seconds, so the report would lag.
         with ThreadPoolExecutor() as pool:
             saved = list(pool.map(lambda router: _save(settings, router, cluster_id), settings.routers))
         report = best_api(settings, cluster_id, REPORT_TIMEOUT_S).post("keys", request, region)

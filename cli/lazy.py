@@ -35,7 +35,7 @@ class Command(NamedTuple):
         with interrupts.exiting_on_interrupt():
             target = pkgutil.resolve_name(self.target)
         if not gc.isenabled():
-            # trizone_server.__main__ paused the collector for the imports. It need not scan their objects later either.
+            # trizone_server.__main__ disabled the collector for the imports. Exempt their objects from later scans.
             gc.freeze()
             gc.enable()
         parent = typer.Typer(rich_markup_mode="rich")

@@ -31,7 +31,6 @@ def require_region(folder: ClusterFolder, region: str) -> None:
 
 
 def require_table(folder: ClusterFolder, region: str, table: str, exit_code: int = EXIT_FAILED) -> None:
-    """Raise CommandError if the region has no such table."""
     with suppress(NoResponse, Refused):
         api = _connect(folder)
         names = _table_names(api, region)

@@ -17,9 +17,7 @@ DEFAULT_DATA_HELP = f"${DATA_VARIABLE} or data"
 
 
 def _prefer_data_of_group(context: typer.Context, value: Path) -> Path:
-    """Prefer the DIR of `trizone backup --data DIR list`. It arrives as a default, which the environment would
-    override.
-    """
+    """Let a group's option, as in `trizone backup --data DIR list`, take precedence over the environment variable."""
     source = context.get_parameter_source("data")
     if source is not None and source.name == "ENVIRONMENT" and context.default_map:
         return Path(context.default_map.get("data", value))
@@ -67,9 +65,7 @@ def run_by_default(context: typer.Context, command: Callable[..., None], **optio
 
 
 def value_or_setting(given_ms: int | None, *, is_setting: bool, example: str = "0 to disable it") -> int | None:
-    """Resolve `MS|--setting` to the number, or to None for --setting. Raises CommandError unless exactly one is
-    given.
-    """
+    """Return the number from `MS|--setting`, or None for --setting. Raises CommandError if given both or neither."""
     if (given_ms is None) != is_setting:
         raise CommandError(
             "expected either a number of milliseconds or --setting",

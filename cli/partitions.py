@@ -113,7 +113,7 @@ def split(
 def request_split(
     surveyor: Surveyor, layout: Catalog, number: int | None, first_hash: bytes, stops: StopRequests
 ) -> Split:
-    """Call `start_split`, and let Ctrl-C stop its retries, because a split cannot be undone."""
+    """Call `start_split`. Ctrl-C stops the retries at once, because an unwanted split cannot be undone."""
     try:
         with stops.interrupting():
             return start_split(surveyor, layout, number, first_hash)

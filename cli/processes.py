@@ -54,9 +54,7 @@ def start(name: NameArgument, data: DataOption = DEFAULT_FOLDER, rebuild: Rebuil
 
 
 def _settings_with(folder: ClusterFolder, name: str) -> ClusterSettings:
-    """Return the directory's settings. If `name` is not in them, refresh them, because it may be a newly joined
-    node.
-    """
+    """Return the directory's settings, refreshed if they lack `name`, which may be a newly joined node."""
     settings = folder.settings()
     return settings if name in settings.zones else current_settings(folder)
 

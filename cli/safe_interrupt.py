@@ -13,7 +13,7 @@ from types import CodeType, FrameType
 
 _FRAGILE_PACKAGES = frozenset({"grpc", "threading", "concurrent", "queue", "importlib"})
 _POLL_INTERVAL_S = 0.05
-# A thread that is at the same instruction for this many polls is blocked. On a busy machine, a slow call can span two.
+# A thread that stays at one instruction for this many polls counts as blocked. A slow call can span two polls.
 _POLLS_UNTIL_BLOCKED = 4
 
 
@@ -64,7 +64,7 @@ def _defer() -> None:
 
 
 def _raise_when_safe(frame: FrameType, event: str, _argument: object) -> None:
-    # Do not raise as __enter__ returns: what it acquired is released only if the return completes.
+    # Do not raise while __enter__ returns, because the `with` block would never release what __enter__ acquired.
     is_leaving = event == "return" and frame.f_code.co_name != "__enter__" and frame.f_globals is not globals()
     if not _is_fragile(frame.f_back if is_leaving else frame):
         _raise()

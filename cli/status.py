@@ -220,9 +220,7 @@ def health(name: NameArgument, data: DataOption = DEFAULT_FOLDER) -> None:
 
 
 def _check_node(folder: ClusterFolder, settings: ClusterSettings, name: str) -> None:
-    """Raise CommandError unless the node responds. Other nodes are queried only to locate it or to explain a
-    failure.
-    """
+    """Raise CommandError unless the node responds. Other nodes are queried only if the direct query fails."""
     cluster_id = folder.cluster_id()
     own = [node.model_copy(update={"host": node.bind_host}) for node in local_nodes(settings) if node.id == name]
     with NodeProbe(own, cluster_id, operator_certificates(settings)) as probe:

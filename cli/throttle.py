@@ -73,7 +73,7 @@ def parse_words(words: list[str], *, has_left: bool, is_setting: bool) -> tuple[
             raise usage_error("--setting applies to all tables, and takes no other arguments", "pass only --setting")
         return "default", None
     if has_left and len(words) == 1 and words != ["on"]:
-        # This is also how to name a table that is called "off". No table can be called "on".
+        # With --left, a single word is a table name, even "off". "on" is too short to be a table name.
         return "on", words[0]
     if not words:
         return None, None

@@ -28,7 +28,6 @@ ROWS_SHOWN = 20
 
 
 def fetch_view(settings: ClusterSettings, cluster_id: str) -> TransactionsView:
-    """Query all nodes for their transactions."""
     with closing(node_channels(settings.nodes, operator_certificates(settings))) as channels:
         return view_of(fetch_transactions(channels, cluster_id, PROBE_TIMEOUT_S))
 

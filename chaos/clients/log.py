@@ -29,7 +29,7 @@ class Operation:
     kind: str  # write, read, eventual; transfer, total (chaos.workloads.transfers); hot
     # The partition that owned the key when the run began.
     partition: int
-    # For an open-loop request, this is the time at which it was due, even if it was sent later.
+    # For an open-loop request, this is the scheduled send time, even if the request was sent later.
     began_s: float
     ended_s: float
     outcome: CallOutcome
@@ -43,16 +43,12 @@ class Operation:
 
 @dataclass(slots=True)
 class LiveCounters:
-    """Request counts for the progress display."""
-
     ended: int = 0
     errors: int = 0
 
 
 @dataclass(slots=True)
 class ClientLog:
-    """Everything that the clients of one run have observed."""
-
     operations: list[Operation] = field(default_factory=list)
     calls: list[Call] = field(default_factory=list)
     # The records that GetRecords returned to the stream consumer.

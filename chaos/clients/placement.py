@@ -1,6 +1,7 @@
-"""Finds the partition of a key by asking the cluster, for a table that was created encrypted and has a secret hash.
+"""Finds a key's partition by querying the cluster, which is needed if the table's partition hash is secret.
 
-A parallel Scan with one segment per partition accepts a start key only in the segment that contains it.
+A table that was created encrypted has a secret hash. The lookup uses a parallel Scan with one segment per partition,
+which accepts a start key only in the segment that contains the key.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ def find_partition(http: HttpConnection, region: str, table: str, partitions: in
             response = http.call("Scan", request | {"Segment": segment}, region=region)
         except ConnectionLost as lost:
             raise TargetError(f"cannot find the partition of {key}: {lost}") from lost
-        # A wrong segment is rejected before any node is queried, so a server error also means a match.
+        # The router rejects a wrong segment before it queries any node, so even a 5xx error means a match.
         if response.status != 400:
             return segment + 1
     raise TargetError(f"cannot find the partition of {key}: {response.body[:200]!r}")

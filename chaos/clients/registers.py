@@ -28,7 +28,6 @@ FAILURES_ALLOWED = frozenset({(500, "InternalServerError"), (503, "ServiceUnavai
 
 
 def partition_of_key(text: str, partitions: int) -> int:
-    """Return the partition that holds the string key `text` in a new cluster."""
     key = KeySchema(KeyAttribute("pk", "S"), None).item_key_of_key({"pk": {"S": text}})
     return PartitionRing(initial_boundaries(partitions), range(1, partitions + 1)).locate(partition_hash(key))
 
@@ -137,16 +136,15 @@ class RegisterLoad:
             )
 
     def acknowledged(self) -> dict[str, int]:
-        """Return the number of acknowledged writes of each key."""
         return {register.key: len(register.acknowledged_at) for register in self.registers}
 
     def longest_write_gap_s(self, partition: int, since_s: float) -> float:
-        """Return the partition's longest period without an acknowledged write that ends after `since_s`."""
+        """Return the partition's longest gap between acknowledged writes, ignoring gaps over by `since_s`."""
         own = [register for register in self.registers if register.partition == partition]
         return self._longest_gap_s([moment for one in own for moment in list(one.acknowledged_at)], since_s)
 
     def longest_read_gap_s(self, partition: int, since_s: float) -> float:
-        """Return the partition's longest period without a successful read that ends after `since_s`."""
+        """Return the partition's longest gap between successful reads, ignoring gaps over by `since_s`."""
         own = [register for register in self.registers if register.partition == partition]
         return self._longest_gap_s([moment for one in own for moment in list(one.read_at)], since_s)
 

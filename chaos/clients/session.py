@@ -121,7 +121,7 @@ class Session:
         return list(chosen)
 
     def partition(self, key: str) -> int:
-        """Return a key's partition before any split. With a secret hash, this is exact only for `choose_keys` keys."""
+        """Return a key's initial partition. If the hash is secret, only keys from `choose_keys` map correctly."""
         known = self._partition_of.get(key)
         if known is None:
             known = self._partition_of[key] = self._chosen.get(key) or partition_of_key(key, self.partitions)

@@ -153,7 +153,6 @@ class FaultState:
 
     @property
     def subject(self) -> str:
-        """A description of the victims for the report."""
         return self.display_name or ", ".join(self.victims)
 
 
@@ -180,7 +179,7 @@ def heal_rules(arena: Arena, state: FaultState) -> None:
 
 
 def running_only(arena: Arena, names: Sequence[str], act: str) -> list[str]:
-    """Return the named processes that are running. Raises TargetError if none is, as the fault would do nothing."""
+    """Return the named processes that are running. Raises TargetError if none is running."""
     found = [name for name in names if arena.target.is_running(name)]
     if not found:
         raise TargetError(f"no process to {act}: {', '.join(names)} {'is' if len(names) == 1 else 'are'} not running")

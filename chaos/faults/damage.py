@@ -36,12 +36,12 @@ class Damage(ChaosFault):
 
     fault: Literal["damage"]
     victim: Victim
-    # `sst` corrupts the largest SST file, `journal` the write-ahead log (the newest entries). `disk` loses all files.
+    # `sst` corrupts the largest SST file, `journal` corrupts the write-ahead log, and `disk` removes all files.
     file: Literal["sst", "journal", "disk"]
 
     @property
     def needs_local(self) -> bool:
-        """The fault edits files, and containers cannot start a node in rebuild mode."""
+        """True, because the fault edits files, and because containers cannot start a node in rebuild mode."""
         return True
 
     def inject(self, arena: Arena, state: FaultState) -> Steps:
@@ -108,7 +108,7 @@ def largest(folder: Path, pattern: str) -> Path:
 
 
 def invert(path: Path, rng: random.Random, *, everywhere: bool) -> int:
-    """Invert short runs of bytes in a file, at regular intervals or at a few random offsets. Return their number."""
+    """Invert short runs of bytes in a file, at regular intervals or a few random offsets. Return the run count."""
     data = bytearray(path.read_bytes())
     # Avoid the end of the file, where a torn record looks like the normal result of a crash.
     begin, end = len(data) // 8, max(len(data) // 8 + 1, len(data) * 3 // 4)

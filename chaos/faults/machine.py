@@ -135,7 +135,7 @@ class DiskFull(_FatalDiskFault):
 
     @property
     def needs_local(self) -> bool:
-        """The fault reads the sizes of the victims' files."""
+        """True, because the fault reads the sizes of the victims' files."""
         return True
 
     def inject(self, arena: Arena, state: FaultState) -> Steps:

@@ -1,7 +1,7 @@
-"""Steps that change the cluster's nodes: add one, remove one, or lose one permanently.
+"""Steps that change the cluster's nodes: add a node, remove a node, or lose a node permanently.
 
-Invariant: unlike other faults, these are never undone. A step ends when the cluster has finished moving replicas, and
-fails if it does not. The steps read the roster's layout, which the run's monitor keeps up to date.
+Unlike other faults, these steps are never undone. A step ends when the cluster has finished moving replicas, and fails
+if the moves time out. The steps read the roster's layout, which the run's monitor keeps up to date.
 """
 
 from __future__ import annotations
@@ -19,8 +19,6 @@ REPLACE_AFTER_MS_MAX = 60_000
 
 
 class MembershipStep(ChaosFault):
-    """A permanent change of the cluster's nodes."""
-
     needs_duration: ClassVar[bool] = False
     is_permanent: ClassVar[bool] = True
 
@@ -81,7 +79,7 @@ class LoseNode(MembershipStep):
     victim: Victim
 
     def inject(self, arena: Arena, state: FaultState) -> Steps:
-        """The node is removed from the catalog only after the rebuild, because a removal would start one too."""
+        """Remove the node from the catalog only after the rebuild, because a removal also triggers a rebuild."""
         node = _one_node(arena, self.victim, state)
         roster = arena.target.roster
         arena.target.discard_node(node)
@@ -99,7 +97,7 @@ class LoseNode(MembershipStep):
 
 
 def _one_node(arena: Arena, victim: str, state: FaultState) -> str:
-    """Record and return the victim. If it names several nodes, the seed selects one."""
+    """Resolve `victim` to one node and record it in `state`. If several nodes match, choose one at random."""
     state.victims = [arena.rng.choice(nodes_only(arena, arena.pick(victim)))]
     return state.victims[0]
 

@@ -122,7 +122,7 @@ class SlowLink(_LinkFault):
     bytes_per_s: int | None = Field(default=None, ge=1000)
 
     def effects(self, arena: Arena) -> dict[str, Any]:
-        """Sample each value once, so that all links get the same one."""
+        """Sample each effect once per injection, so that all links get the same values."""
         drawn: dict[str, Any] = {}
         if self.latency_ms is not None:
             drawn["latency_ms"] = round(self.latency_ms.draw(arena.rng))

@@ -1,6 +1,4 @@
-"""Faults that kill, pause, stop or restart processes. To simulate an AZ failure, use `kill` with an AZ as the
-victim.
-"""
+"""Faults that kill, pause, stop or restart processes. For an AZ failure, use `kill` with the AZ as victim."""
 
 from __future__ import annotations
 
@@ -95,7 +93,7 @@ class RollingRestart(ChaosFault):
             )
 
     def heal(self, arena: Arena, state: FaultState) -> None:
-        """Start only the latest victim. An earlier one can be down only because of another fault, which heals it."""
+        """Start only the latest victim. If an earlier victim is down, another fault stopped it and will start it."""
         arena.ensure_running(state.saved.get("away", []))
 
 

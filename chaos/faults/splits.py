@@ -1,6 +1,6 @@
 """The step that splits a partition.
 
-Invariant: it is never undone. It ends when the catalog has the new partition, and fails if that does not happen.
+The step is never undone. It ends when the new partition appears in the catalog, and fails on timeout.
 """
 
 from __future__ import annotations

@@ -27,7 +27,7 @@ _LABEL_LINE_PX = 15
 # The fraction of the chart's width that one letter takes, on a 640-pixel screen and on a phone.
 LABEL_LETTER_SHARE, NARROW_LABEL_LETTER_SHARE = 0.013, 0.026
 _THROUGHPUT_PX, _LATENCY_PX, _ERRORS_PX, _LANE_PX = 150, 190, 90, 26
-# The bar of a shorter move is drawn this long, so that it stays visible.
+# The minimum length of a move's bar, so that short moves stay visible.
 _MOVE_S_MIN = 0.1
 
 
@@ -36,7 +36,6 @@ def kind_color(kind: str, kinds: Sequence[str]) -> str:
 
 
 def node_colors(result: RunResult) -> dict[str, str]:
-    """Assign a colour to every node, in the order of their names."""
     names = sorted({*result.node_zones, *(change.leader for change in result.leaders if change.leader)})
     return {name: COLORS[number % len(COLORS)] for number, name in enumerate(names)}
 
@@ -74,7 +73,6 @@ def timeline(result: RunResult) -> Figure:
 
 
 def time_span(result: RunResult) -> tuple[float, float]:
-    """Return the start and end of the charts' time axis."""
     starts = [0.0, *(sample.at_s for sample in result.samples), *(fault.began_s for fault in result.faults)]
     ends = [
         result.seconds,
@@ -86,7 +84,6 @@ def time_span(result: RunResult) -> tuple[float, float]:
 
 
 def fault_shades(result: RunResult) -> list[dict[str, Any]]:
-    """Return a shaded band across all rows for each fault."""
     return [
         {
             "type": "rect",
@@ -105,7 +102,6 @@ def fault_shades(result: RunResult) -> list[dict[str, Any]]:
 
 
 def _split_lines(result: RunResult) -> list[dict[str, Any]]:
-    """A dashed line across all rows for each split."""
     across = {"type": "line", "xref": "x", "yref": "paper", "y0": 0, "y1": 1}
     style = {"color": SPLIT_COLOR, "width": 2, "dash": "dash"}
     return [across | {"x0": split.at_s, "x1": split.at_s, "line": style} for split in result.splits]
@@ -145,7 +141,7 @@ def _fault_labels(result: RunResult, letter_share: float) -> tuple[list[dict[str
 def _place_labels(
     names: Sequence[str], begins_s: Sequence[float], span_s: tuple[float, float], letter_share: float
 ) -> list[tuple[str, float, int]]:
-    """Return (name, start time, line) for each label. Lines count upwards. Labels that fit on none are dropped."""
+    """Return (name, start time, line) for each label, with lines counted upwards. Drop labels that do not fit."""
     start, end = span_s
     letter_s = letter_share * (end - start)
     free_s = [start] * FAULT_LABEL_LINES_MAX
@@ -162,7 +158,7 @@ def _place_labels(
 
 
 def kinds_of(samples: Sequence[Sample]) -> list[str]:
-    """Return the kinds of operations in the samples: those of KIND_COLORS first, then the others by name."""
+    """Return the kinds of operations in the samples, in the order of KIND_COLORS and then by name."""
     known = list(KIND_COLORS)
     return sorted(
         {sample.kind for sample in samples}, key=lambda kind: (known.index(kind) if kind in known else len(known), kind)
@@ -216,7 +212,7 @@ def _latency(samples: Sequence[Sample]) -> list[Trace]:
 
 
 def _errors(samples: Sequence[Sample]) -> list[Trace]:
-    """Stacked bars of all kinds together: refused, unknown, not sent and, if there are any, throttled."""
+    """Return stacked bars of the refused, unknown, unsent and throttled operations, summed over all kinds."""
     slices: dict[float, tuple[float, int, int, int, int]] = {}
     for one in samples:
         width, failed, unknown, not_sent, throttled = slices.get(one.at_s, (one.width_s, 0, 0, 0, 0))
@@ -341,7 +337,6 @@ def bucket_names(bounds: Sequence[float]) -> list[str]:
 
 
 def gap_kinds(result: RunResult) -> list[str]:
-    """Return the kinds of operations for which gaps were measured."""
     return sorted({gap.kind for gap in result.gaps}, key=lambda kind: (kind not in KIND_COLORS, kind))
 
 

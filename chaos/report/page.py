@@ -61,7 +61,7 @@ def status_of(result: RunResult) -> str:
 
 
 def summary(result: RunResult) -> list[tuple[str, str, str]]:
-    """The separate verdicts as (subject, verdict, explanation), and a line about the machine if it was overloaded."""
+    """Return (subject, verdict, explanation) for correctness, for timing and, if overloaded, for the machine."""
     checks = [one.name for one in result.verdicts if not one.held]
     checks += ["the run ended early"] if result.broke else result.missed("correctness")
     if result.missed("effect") and not result.broke:

@@ -1,4 +1,4 @@
-"""What a run needs in order to reach a secure cluster. On an open cluster, every field is None."""
+"""The credentials and certificates for reaching a secure cluster. On an open cluster, every field is None."""
 
 from __future__ import annotations
 

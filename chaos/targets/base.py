@@ -17,7 +17,7 @@ from local.status.cluster_status import ClusterStatus
 
 # The lag that still counts as caught up. Under load, the newest entries are always in flight.
 LAG_ENTRIES_MAX = 50
-# The roles of a healthy replica, as opposed to one that is a learner, rebuilding or installing a snapshot.
+# The roles of a healthy replica. A replica that is learning, rebuilding or installing a snapshot has another role.
 ORDINARY_ROLES = frozenset(("leader", "follower"))
 
 
@@ -95,10 +95,10 @@ class Target(Protocol):
         """Restart a stopped process and wait until it responds."""
 
     def start_processes(self, names: Sequence[str]) -> None:
-        """Start several processes before waiting for any, because one may be unable to serve without the others."""
+        """Start all the processes before waiting, because a process may be unable to serve without the others."""
 
     def rebuild(self, node: str) -> None:
-        """Move a stopped node's data aside, and start the node to be rebuilt from its peers. May raise NotSupported."""
+        """Move a stopped node's data aside and start it, so that it rebuilds from peers. May raise NotSupported."""
 
     def pause(self, name: str) -> None:
         """Freeze a process. It stops responding, but its connections stay open."""
@@ -112,7 +112,7 @@ class Target(Protocol):
         """Start a new node and return its id once it has joined. Its replicas arrive afterwards."""
 
     def remove_node(self, node: str) -> None:
-        """Ask the cluster to drain and remove a node, without waiting for that. Raises TargetError if it refuses."""
+        """Ask the cluster to drain and remove a node, without waiting. Raises TargetError if the cluster refuses."""
 
     def discard_node(self, node: str) -> None:
         """Kill a node if it is running, and stop treating it as a member. The cluster is not informed."""

@@ -212,7 +212,6 @@ class ComposeTarget:
             return self._running.container(self._service(name))
 
     def _service(self, name: str) -> str:
-        """Return the name of a member's container within the Compose project."""
         return self._extras.get(name, name)
 
     def is_running(self, name: str) -> bool:
@@ -305,7 +304,7 @@ class ComposeTarget:
         return node
 
     def _refresh_ports(self) -> None:
-        """Update the ports of added nodes, because the engine assigns a new one each time their container starts."""
+        """Update the ports of added nodes, because the engine assigns a new port whenever a container starts."""
         ports = {one.name: one.port for one in self._running.extra_nodes()} if self._extras else {}
         for node, service in self._extras.items():
             if service in ports:
@@ -323,7 +322,7 @@ class ComposeTarget:
             return
         change = catalog_pb2.ChangeNode(node_id=node, change=catalog_pb2.REMOVE_NODE)
         try:
-            # A signal has no reply, so try the change on a copy of the layout.
+            # A signal cannot report a refusal, so first validate the removal against a copy of the layout.
             node_rules.apply(node_rules.layout_of(self.roster.layout), catalog_pb2.CatalogCommand(change_node=change))
         except node_rules.Refused as refused:
             raise TargetError(str(refused)) from refused

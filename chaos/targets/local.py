@@ -61,7 +61,7 @@ class LocalTarget:
         self._track([member.name for member in self.members])
 
     def wait_healthy(self, timeout_s: float) -> None:
-        # This updates the cluster's record of its nodes, which may still list removed ones.
+        # Fetching the layout refreshes the cluster's list of nodes, which may still include removed nodes.
         self._call(self._cluster.layout)
         try:
             self._cluster.wait_whole(timeout_s)
@@ -179,7 +179,6 @@ class LocalTarget:
     # --- membership changes
 
     def add_node(self, az: str) -> str:
-        """Start a new node, as `trizone node add` does."""
         node = self._call(lambda: self._cluster.add_node(az))
         self.roster.add(self._cluster.settings.node(node))
         self._track([node])

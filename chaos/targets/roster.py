@@ -18,8 +18,6 @@ from wire import catalog_pb2 as pb
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """A node or router of the cluster."""
-
     name: str
     az: str
     is_router: bool
@@ -46,7 +44,7 @@ class Roster:
 
     @property
     def members(self) -> list[Member]:
-        """The current nodes in the order in which they joined, followed by the routers."""
+        """The current nodes in join order, followed by the routers."""
         nodes = [Member(node.id, node.az, False) for node in self.nodes]
         return nodes + [Member(router.id, router.az, True) for router in self._settings.routers]
 
@@ -96,7 +94,6 @@ class Roster:
         return probe
 
     def close(self) -> None:
-        """Close the connections to the nodes."""
         while self._probes:
             _, (_, probe) = self._probes.popitem()
             probe.__exit__()

@@ -37,7 +37,7 @@ async def replicas_agree(session: Session, nodes: Mapping[str, str]) -> Verdict:
 def agreement(
     wrong: list[str], items: int, seen: Collection[str], nodes: Mapping[str, str], zones: set[str]
 ) -> Verdict:
-    """Build the verdict. `seen` served reads, `nodes` maps node names to AZs, and `zones` are the AZs with a router."""
+    """Build the verdict. `seen` has the nodes that served reads, `nodes` their AZs, and `zones` the router AZs."""
     compared = sorted(name for name in seen if name)
     detail = f"{counted(items, 'item')} compared on {', '.join(compared) or 'no node'}"
     unreached = sorted(name for name, az in nodes.items() if name not in seen and az not in zones)

@@ -111,7 +111,7 @@ class Backups:
         del self._waits_for[name]
 
     async def _from_backup(self, name: str) -> tuple[float | None, Mapping[str, int]]:
-        """Back up the table and start a restore. Return its time (always None) and each account's maximum transfers."""
+        """Back up the table and start a restore. Return None and an upper bound on each account's transfers."""
         self._waits_for[name] = "its backup to become AVAILABLE"
         details = (await self._send("CreateBackup", TableName=TABLE, BackupName=name))["BackupDetails"]
         arn = details["BackupArn"]
@@ -149,7 +149,7 @@ class Backups:
         return [item async for page in pages for item in page["Items"]]
 
     async def _send(self, operation: str, if_done: tuple[str, ...] = (), /, **request: object) -> Json:
-        """Retry on successive routers until one succeeds. On a retry, the errors in `if_done` also mean success."""
+        """Send a request, retrying on successive routers. On a retry, the errors in `if_done` count as success."""
         is_retry = False
         while True:
             reply = await self._session.send(operation, request, client=next(self._turns))

@@ -24,8 +24,6 @@ AMOUNT_MAX = 20
 
 
 class Bank(RandomClients):
-    """Clients that transfer money and read the balances."""
-
     def __init__(self, session: Session, *, seed: int, clients: int, think_ms: float) -> None:
         super().__init__(session, seed, "bank", clients, think_ms)
         self._keys = session.choose_keys("bank", 1)

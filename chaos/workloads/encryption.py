@@ -30,7 +30,7 @@ class _UnexpectedError(Exception):
 
 
 class Encryption:
-    """One client, which begins a change when the previous one has finished."""
+    """A single client that starts each key change when the previous change has finished."""
 
     def __init__(self, session: Session, target: LocalTarget, *, pause_ms: float) -> None:
         self._session = session
@@ -48,7 +48,7 @@ class Encryption:
         return [self._start()]
 
     async def _start(self) -> None:
-        """Run the changes in a separate task, because one may outlast the load. `check` waits for it."""
+        """Run the changes in a separate task, because a change may outlast the load. `check` awaits the task."""
         self._task = asyncio.create_task(self._run())
 
     async def _run(self) -> None:
@@ -101,7 +101,7 @@ class Encryption:
             await asyncio.sleep(POLL_S)
 
     async def _send(self, operation: str, request: Mapping[str, Any], if_done: str = "") -> Mapping[str, Any]:
-        """Try the routers in turn until one succeeds. `if_done` is the error of a retry after a lost response."""
+        """Send a request, retrying on successive routers. The error `if_done` means an earlier attempt succeeded."""
         while True:
             reply = await self._session.send(operation, request, client=next(self._turns))
             if reply.outcome is Outcome.OK or (if_done and if_done in reply.error):

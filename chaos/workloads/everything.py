@@ -85,7 +85,6 @@ class Everything:
             await self._session.pause(self._table.rng.uniform(0.5, 1.5) * self._think_s)
 
     async def check(self) -> list[Verdict]:
-        """One verdict for each feature."""
         try:
             findings = await self._features.check()
         except GaveUp as error:
@@ -108,7 +107,7 @@ class PythonFunction:
         self._folder = data.with_name("function")
 
     async def attach(self, stream_arn: str) -> None:
-        """Add the trigger as a user would. The command finds the table's stream by itself."""
+        """Add the trigger with the command, as a user would. The command looks up the table's stream itself."""
         del stream_arn
         await asyncio.to_thread(self._add_trigger)
 
@@ -128,7 +127,7 @@ class PythonFunction:
         records: list[Json] = []
         with suppress(FileNotFoundError):
             for line in (self._folder / recording_function.CALLS_FILE).read_bytes().splitlines():
-                # An incomplete line is from a call that has not succeeded.
+                # Skip an incomplete line, which comes from an invocation that did not succeed.
                 with suppress(ValueError):
                     records += json.loads(line)
         return records

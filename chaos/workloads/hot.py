@@ -27,7 +27,7 @@ class HotPartition:
         self._filling = "x" * item_bytes
 
     async def setup(self) -> None:
-        """The first writes create the items."""
+        """Do nothing, because the first writes create the items."""
 
     def clients(self) -> list[Coroutine[Any, Any, None]]:
         keys = itertools.cycle(self._keys)

@@ -22,8 +22,6 @@ DELETE_SHARE = 0.05
 
 
 class Registers(RandomClients):
-    """Clients that randomly read, put, compare-and-set and delete."""
-
     def __init__(self, session: Session, *, seed: int, keys_each: int, clients: int, think_ms: float) -> None:
         super().__init__(session, seed, "registers", clients, think_ms)
         self.keys = session.choose_keys("register", keys_each)

@@ -13,13 +13,11 @@ from chaos.result import Verdict
 from chaos.workloads.base import BACKOFF_S, RandomClients, final_item, key_of
 from testbed.histories.records import Action, Call, list_text
 
-# A new item is started after this many, because items are limited to 400 KB and each addition rewrites the item.
+# Start a new item after this many elements, because items are limited to 400 KB and each addition rewrites the item.
 ELEMENTS_PER_ITEM = 300
 
 
 class Sets(RandomClients):
-    """Clients that each add their own unique elements."""
-
     def __init__(self, session: Session, *, seed: int, clients: int, think_ms: float) -> None:
         super().__init__(session, seed, "sets", clients, think_ms)
         self._keys = session.choose_keys("set", clients)

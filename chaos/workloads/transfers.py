@@ -70,8 +70,6 @@ class Transfer:
 
 
 class Transfers(RandomClients):
-    """Clients that transfer money and read whole banks."""
-
     def __init__(self, session: Session, *, seed: int, banks: int, clients: int, think_ms: float) -> None:
         super().__init__(session, seed, "transfers", clients, think_ms)
         accounts: dict[int, list[str]] = {}
@@ -120,7 +118,6 @@ class Transfers(RandomClients):
         """Send a transfer, and retry until its outcome is known or RETRY_TIMEOUT_S has passed."""
         session, began_s, attempt = self._session, self._session.now_s(), 0
         while True:
-            # Each attempt uses the next router.
             result = await session.call(
                 "TransactWriteItems", transfer.source, transfer.request, kind="transfer", client=client + attempt
             )

@@ -55,8 +55,6 @@ def find_backup(backups: Sequence[Json], given: str, hint: str) -> Json:
 
 
 class BackupOperator:
-    """Sends backup requests to the cluster of a data directory."""
-
     def __init__(self, folder: ClusterFolder) -> None:
         self.folder = folder
         self.settings = folder.settings()
@@ -80,7 +78,6 @@ class BackupOperator:
             raise CommandError(printable(str(error)), hint=self.folder.commands.status) from error
 
     def call(self, operation: str, region: str, **request: object) -> Json:
-        """Run a DynamoDB operation."""
         return self.post(f"dynamodb/{operation}", request, region)
 
     def table_names(self, region: str) -> list[str]:

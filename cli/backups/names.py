@@ -16,14 +16,12 @@ _NAME: Final = re.compile(r"[a-zA-Z0-9_.-]{3,255}")
 
 
 def check_name(kind: str, given: str) -> None:
-    """Raise CommandError unless `given` is a valid name for a table or backup."""
     if not _NAME.fullmatch(given):
         hint = "use 3 to 255 characters: ASCII letters, digits, _ - and ."
         raise CommandError(f"{given!r} is not a valid {kind} name", hint=hint, exit_code=EXIT_USAGE)
 
 
 def check_table_name(given: str) -> None:
-    """Raise CommandError unless `given` is a valid table name or an ARN."""
     if not given.startswith("arn:"):
         check_name("table", given)
 

@@ -22,7 +22,6 @@ ConfigOption = Annotated[Path | None, typer.Option(help="A cluster.yaml with the
 
 
 def print_result(row: Json, line: str, as_json: bool) -> None:
-    """Print `row` as JSON if `as_json` is set, and `line` otherwise."""
     if as_json:
         typer.echo(json.dumps(row, indent=2))
     else:

@@ -54,7 +54,7 @@ def _settings_of(folder: ClusterFolder, config: Path | None) -> ClusterSettings:
 
 
 def _copy_kms_key(manifest: Manifest, source: ObjectStore, target: ObjectStore) -> None:
-    """Copy the built-in KMS's key of a backup. If it is missing, the restore reports that the key does not exist."""
+    """Copy the backup's key if the built-in KMS issued it. A missing key is left for the restore to report."""
     if manifest.data_key is None:
         return
     # Deferred, because it loads most of the router.
@@ -110,15 +110,13 @@ class OtherArchive:
         return backup | {"arn": in_own_account(backup["arn"])}
 
     def copy_to_cluster(self, backup: Json, operator: BackupOperator) -> None:
-        """Copy a backup into the cluster's archive, unless an intact copy is there, and check that the cluster sees
-        it.
-        """
+        """Copy a backup into the cluster's archive unless an intact copy exists. Check that the cluster lists it."""
         if 0 < backup["expires_ms"] <= SystemClock.wall_ms():
             raise CommandError(f"the backup expired at {local_time(backup['expires_ms'])}", hint="choose another one")
         known: Json = next((one for one in operator.fresh_report()["backups"] if one["arn"] == backup["arn"]), {})
         if known and not known["damage"]:
             return
-        # The cluster may have encrypted its own copy since, and would then treat a plaintext copy as damaged.
+        # If the cluster has encrypted its own copy, it would treat a plaintext replacement as damaged.
         version = operator.post("encryption")["RootKeyId"] if known.get("is_encrypted") else None
         own = stores_of(operator.settings, operator.folder.path).archive
         try:

@@ -21,9 +21,9 @@ from runtime.texts import printable
 POLL_S_MIN = 0.1
 POLL_S_MAX = 1.0
 SILENCE_S_MAX = 30.0
-# If the router could not store a job, a worker adds it later, and that worker may have to start first.
+# How long a job may be missing from the report. If the router could not store the job, a worker adds it after starting.
 ABSENCE_S_MAX = 15.0
-# Every job looks queued until a worker has started.
+# How long to wait before reporting a job as queued. Every job looks queued until a worker has started.
 QUEUED_S_MIN = 5.0
 _QUEUED = "the job is queued until a worker is free"
 
@@ -40,7 +40,7 @@ def bar(title: str) -> Iterator[Callable[[float, float], None]]:
 def follow(
     operator: BackupOperator, title: str, rows_of: Callable[[Json], list[Json]], is_finished: Callable[[Json], bool]
 ) -> Json:
-    """Poll the row that `rows_of` selects from the report, and return it once it is finished. Raises CommandError."""
+    """Poll the report until the row that `rows_of` selects is finished, and return the row. Raises CommandError."""
     continues = f"the {title} continues in the cluster; `{operator.list_command}` shows its progress"
     began_s = SystemClock.monotonic()
     problem, seen_s = "", began_s

@@ -190,7 +190,6 @@ def show_report(
 def run_with_display(
     scenario: Scenario, seed: int, target: Target, folder: Path, command: str, *, quiet: bool = False
 ) -> RunResult:
-    """Run a scenario while showing its progress."""
     raise_open_files(OPEN_FILES_WANTED)
     progress = ChaosDisplay(out, quiet=quiet)
     rules = FaultServiceClients(target) if scenario.needs_injection else None
@@ -258,7 +257,6 @@ def _scenario(what: str) -> Scenario:
 
 
 def _require_supported_target(scenario: Scenario, what: str, against: str) -> None:
-    """Raise CommandError if the scenario cannot run against this target."""
     if scenario.needs_containers and against == LocalTarget.kind:
         hint = f"{TRIZONE} chaos run {shlex.quote(what)} --against {ComposeTarget.kind}"
         raise CommandError(

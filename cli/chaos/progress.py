@@ -39,7 +39,6 @@ class ChaosDisplay:
             self._display.start()
 
     def end(self) -> None:
-        """Remove the live table from the terminal."""
         if self._display is not None:
             self._display.stop()
             self._display = None
@@ -85,7 +84,6 @@ def _recent(operations: list[Operation], since_s: float) -> list[Operation]:
 
 
 def check_table(result: RunResult) -> FittedTable:
-    """Build a table with one row for each checker and each expectation."""
     title = f"{result.scenario}, seed {result.seed}"
     table = FittedTable("", "check", "expected", "found", title=title, wraps=("check", "found"), drops=("expected",))
     for verdict in result.verdicts:
@@ -104,7 +102,6 @@ def check_table(result: RunResult) -> FittedTable:
 
 
 def total_table(result: RunResult) -> FittedTable:
-    """Build a table of the clients' outcomes and latencies for each kind of operation."""
     headings = ("ok", "refused", "unknown", "not sent", "p50 ms", "p99 ms", "max ms")
     table = FittedTable("", *headings, numbers=headings, lines=False)
     for total in result.totals:

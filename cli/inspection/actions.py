@@ -19,7 +19,6 @@ class Action:
 
     @property
     def do(self) -> str:
-        """The kind of operation, such as "put" or "delete"."""
         word: str = self.fields["do"]
         return word
 
@@ -33,7 +32,6 @@ def time_text(hybrid_time: int) -> str:
 
 
 def write_action(table_id: int, key: bytes, item: bytes, names: Names, *, deletes: bool, index_rows: int = 0) -> Action:
-    """Describe a put or a delete."""
     word = "delete" if deletes else "put"
     text = f"{word} {names.row_text(table_id, key)}"
     if not deletes:

@@ -52,7 +52,6 @@ class Comparison:
 
     @property
     def agrees(self) -> bool:
-        """Whether everything could be compared and nothing differs."""
         return not (self.differences or self.entries or self.unknown)
 
 
@@ -63,7 +62,7 @@ class _UnappliedWrites:
         self._tables_of_streams = tables_of_streams
         self.keys: set[bytes] = set()
         self.dropped: set[bytes] = set()
-        # The first hash that a split moves to the child. Empty if there is no split.
+        # If the entries include a split, the first hash that moves to the child. Otherwise empty.
         self._moved_from = b""
         # The keys that each transaction writes if it commits. Its end record does not repeat them.
         self._votes: dict[bytes, set[bytes]] = {}
@@ -73,7 +72,6 @@ class _UnappliedWrites:
         self._votes[vote.id] = {keyspace.item_key(write.table_id, write.key) for write in vote.writes}
 
     def add(self, entry: log_pb2.LogEntry) -> None:
-        """Record the rows that a log entry changes."""
         for mutation in entry.mutations:
             keys = mutation.rows.keys or mutation.merge.rows.keys or (mutation.key,)
             self.keys.update(keyspace.item_key(mutation.table_id, key) for key in keys)
@@ -109,7 +107,6 @@ class _UnappliedWrites:
 
 
 def most_advanced(stores: Mapping[str, SalvageReader], partition: int) -> str:
-    """Return the node whose replica has the highest applied index."""
     return max(stores, key=lambda name: read_applied(stores[name], partition).applied_index)
 
 
@@ -131,7 +128,7 @@ def compare(reference: SalvageReader, other: SalvageReader, partition: int) -> C
                 " are missing or damaged"
             )
             return found
-    # The other column families can change with every entry, so compare them only at equal applied indexes.
+    # HISTORY and OUTBOX can change with every entry, so compare them only at equal applied indexes.
     for family in (Family.DATA, Family.HISTORY, Family.OUTBOX) if written is None else (Family.DATA,):
         rows = _rows(reference, partition, family, found)
         _compare_rows(rows, _rows(other, partition, family, found), written, found)

@@ -52,7 +52,7 @@ app = typer.Typer(
 
 
 def _tables(context: typer.Context) -> Iterable[str]:
-    # Use the first node that has the catalog, because arguments are not parsed yet while an option is being typed.
+    # Use the first node with a catalog. The node argument is not available yet while an option is being completed.
     data = data_folder(context)
     for name in node_folders(data):
         with open_node_store(data, name, on_damage=ignore_damage) as view:
@@ -302,7 +302,6 @@ def compare(
 
 
 def _require(view: SalvageReader, data: Path, name: str, partition: int) -> None:
-    """Raise CommandError if the node has no replica of the partition."""
     known = partitions_in(view)
     if partition not in known:
         raise CommandError(

@@ -41,7 +41,7 @@ def check_folder(folder: ClusterFolder) -> Iterator[DoctorFinding]:
         cluster_id = folder.cluster_id()
         yield good("cluster id", cluster_id)
     except CommandError as error:
-        # The id includes the account, so damaged settings would be reported twice.
+        # Reading the id also reads the settings, so do not report damaged settings twice.
         if str(error) != settings_problem:
             yield _problem_from("cluster id", error)
     holder = folder.supervisor()

@@ -69,7 +69,7 @@ def check_encryption(folder: ClusterFolder, settings: ClusterSettings) -> Iterat
 
 
 def _status(folder: ClusterFolder, settings: ClusterSettings) -> EncryptionStatus | None:
-    """Get the status from the routers, or else from stopped nodes' stores. None if nothing is known to be encrypted."""
+    """Get the status from the routers or from stopped nodes' stores. Return None if no encryption is found."""
     with suppress(CommandError):
         cluster_id = folder.cluster_id()
         nodes, routers = query_cluster(settings, cluster_id)
@@ -126,7 +126,7 @@ def table_findings(status: EncryptionStatus, option: str) -> Iterator[DoctorFind
 def _leftovers(folder: ClusterFolder) -> Iterator[DoctorFinding]:
     """Report unused directories that may still hold plaintext, because no node rewrites them."""
     found: list[Path] = []
-    # The check of the data directory reports it if there are no stores, or if the members cannot be read.
+    # Ignore missing stores and unreadable members, which the check of the data directory reports.
     with suppress(CommandError):
         removed = folder.members().removed_nodes
         for name, store in node_folders(folder.path).items():

@@ -27,7 +27,6 @@ _REINSTALL = (
 
 
 def check_installation() -> Iterator[DoctorFinding]:
-    """Check the interpreter, the package versions and the Raft engine."""
     yield python_finding(sys.version_info[:3], is_optimised(sysconfig.get_config_vars()))
     installed: dict[str, str] = {
         canonicalize_name(distribution.metadata["Name"]): distribution.version
@@ -45,8 +44,8 @@ def check_installation() -> Iterator[DoctorFinding]:
 def is_optimised(variables: Mapping[str, object]) -> bool:
     """Whether this Python was built with profile-guided optimization.
 
-    Most such builds have the option in their configure arguments. Debian runs the profiling itself, and then clears
-    PGO_PROF_USE_FLAG, which every other build leaves set.
+    Most such builds are configured with `--enable-optimizations`. Debian instead runs the profiling itself and then
+    clears PGO_PROF_USE_FLAG, which every other build leaves set.
     """
     is_profiled = "--enable-optimizations" in str(variables.get("CONFIG_ARGS")) or not variables.get(
         "PGO_PROF_USE_FLAG"

@@ -57,7 +57,6 @@ def open_files_finding(limit: int) -> DoctorFinding:
 
 
 def cores_finding(cores: int, nodes: int) -> DoctorFinding:
-    """Check that there is a core for each node."""
     text = f"{cores} available for {nodes} nodes"
     if cores >= nodes:
         return good("cores", text)

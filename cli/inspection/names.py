@@ -59,9 +59,7 @@ class Names:
         return f"table {table_id} (deleted)" if self.catalog.version else f"table {table_id}"
 
     def tables(self, name: str = "") -> list[TableInfo]:
-        """Return the tables called `name` in all regions, or all tables if it is empty. The capacity history is
-        omitted.
-        """
+        """Return the tables called `name` in all regions, or all tables for "". Omit the capacity history table."""
         tables = (one for one in self._tables.by_id.values() if (one.region, one.name) != _CAPACITY_HISTORY)
         return [table for table in tables if name in ("", table.name)]
 

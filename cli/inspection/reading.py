@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from node.storage.errors import StoreError
 from replication.ports import Family, StoreReader
 
-# The length of a key prefix that distinguishes two blocks: prefix, table, hash and, for most tables, the whole key.
+# The key bytes needed to tell two blocks apart: prefix, table id, hash and, for most tables, the whole item key.
 _POSITION_BYTES = 96
 
 

@@ -94,9 +94,9 @@ class Location:
     """The key prefixes and the hash range under which a replica's state is stored."""
 
     prefix: bytes
-    # After a split, the rows that are keyed by a ring hash may share another prefix with those of other partitions.
+    # The prefix of the rows that are keyed by ring hash. After a split, several partitions may share this prefix.
     rows_prefix: bytes
-    # The range of hashes under that prefix. An empty `end` is the end of the ring.
+    # The replica's range of hashes under `rows_prefix`. An empty `end` is the end of the ring.
     first_hash: bytes = b""
     end: bytes = b""
 
@@ -178,7 +178,7 @@ def read_applied(store: SalvageReader, partition: int) -> keyspace.Applied:
             return keyspace.decode_applied(record)
     except (ValueError, struct.error) as error:
         store.report_damage(f"partition {partition}: {error}")
-    # A partition that has left the node may have left the rows of its children under its prefix.
+    # Skip the rows of child partitions, which can remain under a parent's prefix after the parent leaves the node.
     shared = stored_prefixes(store)
     start, end = keyspace.group_range(partition)
     foreign = [] if partition in shared else [prefix for prefix in shared.values() if start <= prefix < end]

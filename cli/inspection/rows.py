@@ -45,7 +45,7 @@ def read_rows(store: SalvageReader, partition: int, table_id: int) -> Iterator[R
 
 
 def ids_of(names: Names, wanted: str) -> dict[str, int]:
-    """Resolve `Music` or `Music/by_year` to an id in each region, keyed by a label. "" selects all tables."""
+    """Map labels such as `Music in us-east-1` to ids. `wanted` is `TABLE`, `TABLE/INDEX`, or "" for all tables."""
     table_name, _, index_name = wanted.partition("/")
     found = {}
     for table in names.tables(table_name):

@@ -84,13 +84,11 @@ def certificate_findings(directory: str, entries: list[Entry], option: str) -> I
 
 
 def _permission_findings(about: str, path: Path) -> Iterator[DoctorFinding]:
-    """Warn if other users have access to a file that contains secrets."""
     if os.path.exists(path) and is_open_to_others(path):
         yield warning(about, f"other users have access to {path}", f"chmod 600 {shlex.quote(str(path))}")
 
 
 def is_open_to_others(path: Path) -> bool:
-    """Whether the file's mode grants access to other users."""
     file = path.stat()
     # Kubernetes mounts a Secret as a file that belongs to root, and grants access through the group.
     return bool(file.st_mode & (stat.S_IRWXO | (stat.S_IRWXG if file.st_uid == os.getuid() else 0)))

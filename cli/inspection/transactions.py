@@ -25,7 +25,6 @@ _STATES = {data_pb2.VOTE_YES: "open", data_pb2.VOTE_NO: "cancelled", data_pb2.VO
 
 
 def actions_of_record(mutation: log_pb2.Mutation, names: Names) -> Iterator[Action]:
-    """Describe a transaction record in a log entry."""
     if mutation.HasField("vote"):
         yield from _vote(mutation.vote, names)
     elif mutation.HasField("end"):

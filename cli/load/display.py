@@ -132,7 +132,6 @@ def error_lines(totals: tuple[KindTotal, ...], messages: dict[str, str]) -> list
 
 
 def show_comparison(found: Comparison) -> None:
-    """Print the differences between the first run and the second."""
     headings = ("", "metric", "first", "second", "ratio", "significant")
     table = FittedTable(*headings, numbers=("first", "second", "ratio"), wraps=("significant",), lines=False)
     before = ""

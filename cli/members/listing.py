@@ -28,7 +28,7 @@ class NodeRow:
     up: bool
     replicas: int
     leaders: int
-    # The reason why the node did not respond, if it did not.
+    # Why the node did not respond. Empty if it responded.
     reason: str
 
 

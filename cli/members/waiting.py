@@ -1,6 +1,6 @@
 """Waits for a node's join, drain or removal, with progress bars on a terminal and plain lines elsewhere.
 
-Invariant: if no replica can move, the wait fails with the reason. Neither that nor Ctrl-C cancels the change.
+If no replica can move, the wait fails with the reason. Neither a failed wait nor Ctrl-C cancels the change.
 """
 
 from __future__ import annotations

@@ -68,7 +68,7 @@ def record(
     given = parse_context(context)
     folder = ClusterFolder(data)
     recorded_account = folder.account_id()
-    # Policies are read and checked in the account that they are written for.
+    # Read and check the policies in the account that `--account` names, which may differ from the cluster's.
     checked_account = recorded_account if account in ("", "*") else account
     use_account(checked_account)
     principal = user_with_policies(check, given) if check else None

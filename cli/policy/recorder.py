@@ -76,7 +76,7 @@ class Recorder:
             try:
                 credentials = self._call(client, "StartRecording")
             except (HttpError, _Refused) as error:
-                # Only a router that is down can be left out: any other could serve requests without recording them.
+                # Skip a router only if it is down. A running router could serve requests without recording them.
                 if not isinstance(error.__cause__, ConnectionRefusedError):
                     raise CommandError(f"cannot record on router {router.id}: {error}", hint=hint) from error
                 unreachable.append(router.id)

@@ -151,7 +151,7 @@ def _refuse_principal_keys(principal: Principal, given: Context) -> None:
 
 
 def _absent_keys(principal: Principal, need: Need, keys: Context, policies: list[Policy | None]) -> list[str]:
-    """Return the condition keys that this action's statements use but the test does not set. Real requests may."""
+    """Return the condition keys that the action's statements use but the simulated request does not set."""
     covering = tuple(one for policy in policies if policy for one in policy.statements_for(need.action))
     mentioned = Policy("", covering).keys - {"aws:resourceaccount", *keys}
     return sorted(key for key in mentioned if principal_key(principal, key) is None)

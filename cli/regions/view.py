@@ -15,7 +15,6 @@ from runtime.texts import printable
 
 
 def time_text(time_ms: int | None) -> str:
-    """Format a duration, for example as `250 ms` or `2.5 s`."""
     if time_ms is None:
         return "unknown"
     return f"{time_ms} ms" if time_ms < 1000 else f"{time_ms / 1000:.1f} s"

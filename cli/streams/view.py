@@ -22,7 +22,6 @@ from wire import data_pb2 as pb
 
 
 def json_line(record: Mapping[str, Any]) -> str:
-    """Format a GetRecords record as one line of JSON."""
     return _printable(json.dumps(record, ensure_ascii=False, separators=(",", ":")))
 
 
@@ -75,7 +74,7 @@ def _json(value: object) -> str:
 
 @dataclass(frozen=True, slots=True)
 class StreamRow:
-    """A stream in the list. `size_bytes` counts one replica per partition, and is None if any did not report it."""
+    """A listed stream. `size_bytes` sums one replica per partition, and is None if a partition's size is unknown."""
 
     table: str
     label: str

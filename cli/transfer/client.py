@@ -41,7 +41,6 @@ class TableClient(DynamoClient):
         self.on_throttled = cache(lambda: note(f"waiting for capacity; to continue at full speed, run: {command}"))
 
     def missing(self, hint: str) -> CommandError:
-        """Build the error to raise if the table does not exist."""
         return no_such_table(self.table, self.region, lambda request: self.call("ListTables", **request), hint)
 
     def create(self, keys: dict[str, str]) -> None:

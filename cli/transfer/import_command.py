@@ -117,7 +117,7 @@ def _typed(option: str, given: Sequence[str], default: str | None) -> dict[str, 
 
 
 def _reader(description: Json | None, keys: dict[str, str], csv: CsvOptions) -> FileReader:
-    """Build a reader for the described table or, if there is none, for a new table with these keys."""
+    """Build a reader for the table in `description`, or for a new table with `keys` if `description` is None."""
     if len(keys) > 2:
         hint = "specify the partition key, and then the sort key if there is one"
         raise CommandError("--key was given more than twice", hint=hint, exit_code=EXIT_USAGE)

@@ -37,7 +37,6 @@ RegionOption = Annotated[str, typer.Option(help="Region of the table (default: t
 
 
 def format_of(path: Path) -> Format | None:
-    """Return the format that a file's extension indicates, if any."""
     return _ENDINGS.get(format_extension(path))
 
 

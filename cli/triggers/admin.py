@@ -41,8 +41,6 @@ def _mode(named: FunctionSettings | DestinationSettings) -> int:
 
 
 class TriggerOperator:
-    """Manages the triggers of the cluster in a data directory."""
-
     def __init__(self, folder: ClusterFolder) -> None:
         self.folder = folder
         self.settings = folder.settings()
@@ -100,7 +98,6 @@ class TriggerOperator:
         return asyncio.run(load_once()), printed.decode(errors="replace")
 
     def rows(self) -> list[Json]:
-        """Return every trigger with its status."""
         return list(self.call("GET", STATUS_PATH, "")["triggers"])
 
     def find(self, given: str) -> Json:
@@ -160,9 +157,7 @@ class TriggerOperator:
             raise CommandError(f"cannot write {path}: {error.strerror}", hint=hint) from error
 
     def unregister_unused(self, spec: Json) -> None:
-        """Delete a removed mapping's definitions unless another mapping uses them, so that clients cannot run the
-        code.
-        """
+        """Delete a removed mapping's definitions, so that clients cannot run the code. Keep any still in use."""
         others = [row["settings"] for row in self.rows() if row["kind"] == MAPPING]
         for path in self._files_of(spec).difference(*map(self._files_of, others)):
             if path.exists():
