@@ -27,9 +27,7 @@ class Aead(Protocol):
 
 
 def aes_gcm(key: bytes) -> Aead:
-    """Return the raw cipher, for hot paths. The caller must never reuse a nonce, and should treat any exception from
-    `decrypt` as NotAuthentic.
-    """
+    """Return the raw cipher, for hot paths. Never reuse a nonce. Treat any error from `decrypt` as NotAuthentic."""
     from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
     return AESGCM(key)

@@ -11,8 +11,6 @@ from typing import Protocol
 
 
 class Clock(Protocol):
-    """Provides monotonic seconds for intervals and wall-clock milliseconds for timestamps."""
-
     def monotonic(self) -> float:
         """Return seconds since an arbitrary origin. The value never decreases."""
         ...

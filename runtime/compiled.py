@@ -66,9 +66,7 @@ class ExtensionFinder:
 
     @cached_property
     def is_current(self) -> bool:
-        """Whether the extensions match the sources. Evaluated lazily, because it reads hundreds of files and some
-        commands import no hot module.
-        """
+        """Whether the extensions match the sources. Lazy, because the check reads hundreds of files."""
         return self._fingerprint == fingerprint(self._root, self.modules)
 
     def find_spec(self, name: str, _path: Sequence[str] | None, _target: ModuleType | None = None) -> ModuleSpec | None:
@@ -107,7 +105,7 @@ def form_of_children() -> str:
 
 def could_be_faster() -> bool:
     """Whether new processes would run from source although compiling would let them use extensions."""
-    # If this process runs the extensions, it has checked them already.
+    # If this process runs the extensions, they are already known to be up to date.
     return not _is_disabled() and form() == INTERPRETED and not current_modules(ROOT)
 
 

@@ -16,7 +16,7 @@ _SLICE_BYTES: Final = 16 * 1024
 
 
 class TooLarge(Exception):
-    """The decompressed data exceeds the limit."""
+    """The decompressed data exceeds `bytes_max`."""
 
 
 class Corrupt(Exception):

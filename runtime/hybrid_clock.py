@@ -1,4 +1,4 @@
-"""The hybrid logical clock that timestamps log entries. Each node has one, which observes all its replicas' entries."""
+"""The hybrid logical clock that timestamps log entries. All replicas on a node share one clock."""
 
 from __future__ import annotations
 

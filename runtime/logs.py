@@ -105,9 +105,9 @@ def configure(*, component: str, level: str = "info", json_lines: bool = True) -
 
 
 class _DeferredLogger:
-    """Imports structlog when it is first used. Commands import many modules that have a logger, but rarely log.
+    """A logger that imports structlog on first use, because commands create many loggers but rarely log.
 
-    A server does not wait for this on its event loop, because `configure` has imported structlog before.
+    In a server, `configure` has already imported structlog, so the import does not block the event loop.
     """
 
     @cached_property

@@ -8,8 +8,8 @@ from typing import Final
 class MemoryBudget:
     """The number of bytes held for requests in flight, and the limits on that number.
 
-    Bytes are counted only where they arrive in batches or in large amounts. Above `large_bytes_max`, only small
-    requests are admitted, so that a few large requests cannot cause all others to be rejected.
+    Only batches and large payloads are counted. Above `large_bytes_max`, only small requests are admitted, so that a
+    few large requests cannot cause all others to be rejected.
     """
 
     __slots__ = ("bytes_max", "large_bytes_max", "peak_bytes", "pushed_back", "used_bytes")

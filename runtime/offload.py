@@ -61,7 +61,6 @@ class Offload:
 
     @property
     def is_current_thread(self) -> bool:
-        """Whether the caller is running in the worker thread."""
         return threading.current_thread() is self._thread
 
     def close(self) -> None:

@@ -11,7 +11,7 @@ log = get_logger()
 
 
 def allow_open_files(wanted: int) -> int:
-    """Raise the open file limit to `wanted`, and log a warning if it stays lower. For servers; commands have no log."""
+    """Raise the open file limit to `wanted`, and log a warning if it stays lower. For servers only, as it logs."""
     if (limit := raise_open_files(wanted)) < wanted and limit != resource.RLIM_INFINITY:
         log.warning("few_open_files", limit=limit, wanted=wanted, reason="the hard limit of this process is lower")
     return limit

@@ -1,4 +1,4 @@
-"""Pagination as AWS's APIs do it: a server cuts a page with `page_after`, and a client reads all with `Pages`.
+"""AWS-style pagination: servers build a page with `page_after`, and clients iterate over pages with `Pages`.
 
 A token identifies the last entry of its page, so entries that are added or deleted later do not shift the next page.
 """
@@ -38,13 +38,13 @@ def page_by_name(
 class Pages:
     """The pages of a paginated operation. Iterate with `async for` if `fetch` is a coroutine function, else with `for`.
 
-    `fetch` is called with the start of the page as a keyword argument. `last` is the member that has the token in a
-    response. `within` is the member that wraps the page, if there is one.
+    `fetch` gets the previous page's token as a keyword argument, such as ExclusiveStartKey. `last` names the response
+    field that holds the token. `within` names the field that wraps the page, if any.
     """
 
     def __init__(self, fetch: Callable[..., Any], last: str = "LastEvaluatedKey", within: str = "") -> None:
         self._fetch, self._last, self._within = fetch, last, within
-        # None after the last page.
+        # The keyword arguments for the next fetch, or None after the last page.
         self._start: Json | None = {}
 
     def __iter__(self) -> Iterator[Json]:

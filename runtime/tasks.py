@@ -44,7 +44,6 @@ class TaskOwner:
                     self._on_failure(error)
 
     async def close(self) -> None:
-        """Cancel every task and wait until all have ended."""
         self._closing = True
         tasks = list(self._tasks)
         for task in tasks:

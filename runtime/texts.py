@@ -101,7 +101,6 @@ def codec_name(name: str) -> str:
 
 
 def undecoded_reason(encoding: str, byte: int) -> str:
-    """Return the error message for a byte that is invalid in `encoding`."""
     return f"not valid {encoding.upper()}: byte 0x{byte:02x}; save the file as UTF-8"
 
 

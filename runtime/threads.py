@@ -13,7 +13,7 @@ from typing import Any, Final, Protocol, TypeVar
 
 T = TypeVar("T")
 THREADS_MAX: Final = 8
-# A call with a timeout waits for a thread for at most this many times its timeout.
+# A call waits for a free thread for at most this multiple of its timeout.
 WAIT_TIMEOUTS_MAX: Final = 4
 
 

@@ -11,7 +11,7 @@ from typing import Final
 from runtime.secret_files import DiskSecretFile
 from runtime.system.machine import MOUNT_TABLE
 
-# The container image sets it.
+# The container image sets this variable to require a volume for the root key.
 VARIABLE: Final = "TRIZONE_ROOT_KEY_NEEDS_VOLUME"
 _IN_MEMORY: Final = ("tmpfs", "ramfs")
 

@@ -23,7 +23,7 @@ CERTIFICATE_S_LEFT: Final = "trizone.certificate_s_left"
 HANDSHAKES_MAX: Final = 32
 HANDSHAKE_S_MAX: Final = 5.0
 REQUEST_LINE_BYTES_MAX: Final = 65536
-# With this header, a successful POST leaves the connection open. Browsers, which would hold threads, cannot send it.
+# With this header, a successful POST keeps the connection open. Browsers cannot send it, so they hold no threads.
 KEEP_ALIVE: Final = "Keep-Alive"
 
 
@@ -82,8 +82,6 @@ class WaitingPeers:
 
 
 class Exchange(ServerHandler):
-    """One request and its response."""
-
     request_handler: WSGIRequestHandler
     status: str
     headers: Headers
@@ -122,7 +120,7 @@ class QuietHandler(WSGIRequestHandler):
             self.handle_one_request()
 
     def handle_one_request(self) -> None:
-        """Serve one request, like `handle` of the base class, which serves only one per connection."""
+        """Serve one request. Unlike the base class's `handle`, this can be called repeatedly on a connection."""
         self.close_connection = True
         self.raw_requestline = self.rfile.readline(REQUEST_LINE_BYTES_MAX + 1)
         if len(self.raw_requestline) > REQUEST_LINE_BYTES_MAX:

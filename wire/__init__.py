@@ -1,1 +1,1 @@
-"""The messages between processes, and the calls that carry them. See OVERVIEW.md."""
+"""The messages that processes exchange, and their gRPC, HTTP and TLS transports. See OVERVIEW.md."""

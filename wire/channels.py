@@ -1,7 +1,7 @@
 """Blocking gRPC channels that reconnect as soon as a server is back.
 
-After a failure, gRPC rejects calls until its own next attempt to connect, which on an idle channel can be five seconds
-later. A new channel connects with its first call, so a channel that found the server unavailable is replaced.
+After a failure, gRPC rejects calls until its next connection attempt, which on an idle channel can be five seconds
+later. A new channel connects on its first call, so a channel is replaced once it finds the server unavailable.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from wire.tls_roles import NODE
 # The failure reason for a process that may be running, but is busy, paused or unreachable.
 TIMED_OUT: Final = "timed out"
 _REASONS: Final = {grpc.StatusCode.UNAVAILABLE: "no connection"}
-# The last alternative is how asyncio reports an unanswered TLS handshake.
+# "is taking longer than" is how asyncio reports a TLS handshake that timed out.
 _TIMEOUT: Final = re.compile("timed out|timeout|is taking longer than", re.IGNORECASE)
 
 
@@ -84,8 +84,6 @@ class _PlainChannel:
 
 
 class Channels(dict[str, BlockingChannel]):
-    """Channels to several servers, by name."""
-
     def __init__(
         self,
         addresses: Mapping[str, str],

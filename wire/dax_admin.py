@@ -11,7 +11,6 @@ from wire.tls_roles import ROUTER
 
 
 def cache_node_channels(addresses: Mapping[str, str], certificates: Certificates | None) -> Channels:
-    """Return channels to the peer addresses of cache nodes, keyed by node id."""
     return Channels(addresses, certificates, server_role=ROUTER)
 
 

@@ -1,4 +1,4 @@
-"""Frames a serialized message as a field of another one, which costs less than copying it there. Pure.
+"""Embeds a serialized message as a field of another message, which is cheaper than copying it with protobuf. Pure.
 
 Concatenating serialized messages merges them, so framed fields can simply be joined.
 """

@@ -51,7 +51,7 @@ CAPACITY_LEVEL = 9
 # Partitions can split.
 SPLITS_LEVEL = 9
 
-# The capacity history holds request metrics. Those without a table use an id that an older program would prune.
+# The capacity history holds request metrics. Requests without a table use an id that older programs would prune.
 REQUEST_METRICS_LEVEL = 10
 # Leaders report the progress of moves, and the catalog marks those that have stalled.
 STALLED_MOVES_LEVEL = 10

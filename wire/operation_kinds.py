@@ -20,7 +20,7 @@ class KindProperties(NamedTuple):
     is_eventual: bool = False
     # The operation reads a page instead of a single item.
     is_range: bool = False
-    # An item write whose request id, if it has one, the partition records to detect retries.
+    # If the write has a request id, the partition records the id to detect retries.
     is_deduplicated: bool = False
     # The operation needs the current item, even if it has no expressions or flags.
     needs_item: bool = False

@@ -84,7 +84,7 @@ def _parse_health(status: int, body: bytes) -> RouterHealth:
 
 
 def _check_identity(health: RouterHealth, router_id: str, cluster_id: str) -> RouterHealth:
-    """Return `health`, or a failure if it came from a different router that has taken over the port."""
+    """Return `health`, or a failure if the response came from a different router that now uses the port."""
     if not health.cluster_id or not cluster_id or (health.router_id, health.cluster_id) == (router_id, cluster_id):
         return health
     return RouterHealth(False, f"its address is in use by router {health.router_id} of cluster {health.cluster_id}")

@@ -52,7 +52,7 @@ FAULT_TOKEN_METADATA = "trizone-fault-token"
 # Senders keep their frames well below this size. gRPC rejects a larger frame with RESOURCE_EXHAUSTED.
 FRAME_BYTES_MAX = 64 * 1024 * 1024
 
-# Use a fixed window. Measuring one would add a ping to each frame, and wake threads at both ends.
+# Use a fixed flow-control window. Bandwidth probing would add a ping to each frame, and wake threads at both ends.
 _WINDOW_OPTIONS: tuple[tuple[str, int | str], ...] = (
     ("grpc.http2.bdp_probe", 0),
     ("grpc.http2.lookahead_bytes", 4 * 1024 * 1024),

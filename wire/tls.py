@@ -81,7 +81,7 @@ class ServerTls:
         return self._context.problem
 
     def context(self) -> ssl.SSLContext:
-        """Return the context for the next connection."""
+        """Return the context for the next connection, reloading the files if they have changed."""
         return self._context.current()
 
     def peer_role(self, connection: ssl.SSLSocket) -> str:
@@ -111,7 +111,7 @@ class Certificates:
         self.role = role
         self.cert_file = own / CERT_FILE
         self.key_file = own / KEY_FILE
-        # A container that is given only its role's directory uses the copy in there.
+        # A container that mounts only its role's directory uses the copy of the CA bundle in that directory.
         has_copy_only = _exists(own / ROLE_CA_FILE) and not _exists(directory / CA_FILE)
         self.ca_file = own / ROLE_CA_FILE if has_copy_only else directory / CA_FILE
         self._clients: dict[str, ReloadedContext] = {}

@@ -43,7 +43,6 @@ class CertificateFacts:
 
 
 def utc_text(seconds: float) -> str:
-    """Format a Unix time for an error message."""
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
 
 
@@ -105,7 +104,7 @@ def new_context(*, is_server: bool, cert_file: Path, key_file: Path, ca_file: Pa
 
 def _load_trust(context: ssl.SSLContext, ca_file: Path) -> None:
     text = read_file(ca_file, "trust bundle").decode("ascii", "ignore")
-    # The bundle may hold an intermediate authority without its root, because the root would trust far more.
+    # Accept an intermediate CA without its root in the bundle, because trusting the root would admit far more peers.
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     try:
         context.load_verify_locations(cadata=text or "empty")
@@ -183,7 +182,7 @@ class ReloadedContext:
     """The context that `build` makes from `files`, rebuilt when one of them changes. Thread-safe."""
 
     def __init__(self, cert_file: Path, files: Sequence[Path], build: Callable[[], ssl.SSLContext]) -> None:
-        """Raises CertificateProblem."""
+        """Build the first context. Raises CertificateProblem."""
         self._cert_file = cert_file
         self._files = files
         self._build = build

@@ -74,7 +74,6 @@ class TlsListener:
 
     @property
     def handshakes(self) -> int:
-        """The number of handshakes in progress."""
         return len(self._handshakes)
 
     def close(self) -> None:
@@ -169,9 +168,7 @@ class TlsListener:
                 transport.abort()
 
     def _log(self, event: str, **fields: str) -> None:
-        """Log a warning with a rate limit. Any peer can cause these events, so they must not be able to fill the
-        log.
-        """
+        """Log a rate-limited warning, because any peer can cause these events and could otherwise fill the log."""
         if (now_s := SystemClock.monotonic()) >= self._next_log_s:
             self._next_log_s = now_s + _LOG_INTERVAL_S
             log.warning(event, **fields)

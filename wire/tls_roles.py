@@ -44,7 +44,7 @@ METHOD_ROLES: Final[Mapping[str, tuple[str, ...]]] = {
     "/trizone.v1.Faults/ClearRules": (ROUTER, OPERATOR),
     "/trizone.v1.Faults/Describe": (ROUTER, OPERATOR),
     "/trizone.v1.Regions/Pipe": (ROUTER,),
-    # Cache nodes have the role of a router, because they contain one.
+    # Cache nodes have the router role, because each embeds a router core.
     "/trizone.v1.Dax/Pipe": (ROUTER,),
     "/trizone.v1.Dax/Status": (ROUTER, OPERATOR),
     "/trizone.v1.Dax/Flush": (ROUTER, OPERATOR),

@@ -1,7 +1,8 @@
 """The versions of items in a global table. In every region, the highest version wins.
 
 The layout is hybrid time(8) | offset among the writes at that time(2) | id of the writing member(8), so that versions
-compare as bytes. Time 0 marks an item that predates the horizon, or the journal of a strongly consistent table.
+compare as bytes. Time 0 marks an item written before the outbox's horizon (node.machine.region_outbox), or before the
+journal of a strongly consistent table began.
 """
 
 from __future__ import annotations
@@ -26,7 +27,6 @@ def time_of(version: bytes) -> int:
 
 
 def member_of(version: bytes) -> int:
-    """Return the id of the member that wrote this version."""
     return int.from_bytes(version[-8:], "big")
 
 
@@ -36,7 +36,7 @@ def newest_time(rows: data_pb2.VersionedRows) -> int:
 
 
 def rows_of_outbox(page: data_pb2.StreamPage, member_id: int) -> data_pb2.VersionedRows:
-    """Return the writes in a page of a member's outbox. Each write's version derives from its position there."""
+    """Return the writes in a page of a member's outbox, with versions derived from their outbox positions."""
     keys, items, versions = [], [], []
     for position, row in zip(page.positions, page.rows, strict=True):
         for place, (_, key, item, _old) in enumerate(decode_changes(row)):

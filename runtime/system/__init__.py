@@ -9,6 +9,6 @@ import os
 import sys
 from typing import Final
 
-# With the value 1, Linux takes the branches of macOS, so that they can be tested without a Mac.
+# Set to 1 to run the macOS code paths on Linux, so that they can be tested without a Mac.
 PORTABLE_VARIABLE: Final = "TRIZONE_PORTABLE"
 USES_LINUX: Final = sys.platform == "linux" and os.environ.get(PORTABLE_VARIABLE) != "1"

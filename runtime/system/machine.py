@@ -41,7 +41,7 @@ def machine_name() -> str:
 
 def is_clock_synchronised() -> bool | None:
     """Whether a time service keeps the wall clock correct, or None if the system does not report it."""
-    # A struct timex whose `modes` are 0 changes nothing.
+    # With `modes` set to 0 in struct timex, the call only reads.
     state = call_glibc("adjtimex", ctypes.create_string_buffer(_TIMEX_BYTES_MAX))
     return None if state is None else state != _TIME_ERROR
 

@@ -1,6 +1,6 @@
 """Determines how much memory this process may use.
 
-Invariant: the smallest of all limits applies, because a process that exceeds it is killed in the middle of its work.
+Invariant: the smallest of all limits applies, because a process that exceeds any limit is killed.
 """
 
 from __future__ import annotations

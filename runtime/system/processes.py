@@ -52,7 +52,7 @@ def die_with(parent: int) -> None:
 
 
 def set_title(title: str) -> None:
-    """Set the command line that `ps` shows for a forked process. Where forks are not used, it is already accurate."""
+    """Set the command line that `ps` shows for a forked process. A no-op on systems where Trizone does not fork."""
     if FORK_IS_SAFE:
         from setproctitle import setproctitle
 
@@ -67,7 +67,7 @@ def usable_cpus() -> set[int]:
 
 
 def lower_priority() -> None:
-    """Let this process and its children use only the CPU time that nothing else wants."""
+    """Let this process and its children run only on otherwise idle CPUs."""
     os.nice(_LOWEST_PRIORITY)
     if sys.platform == "linux" and USES_LINUX:
         with suppress(AttributeError, OSError):

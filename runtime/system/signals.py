@@ -20,8 +20,8 @@ _SI_KERNEL: Final = 0x80
 
 class ReceivedSignal(NamedTuple):
     number: int
-    # The terminal has sent it to the whole process group. Only Linux reports the sender. Elsewhere, this is assumed of
-    # every SIGINT and SIGQUIT that arrives while the group is in the foreground.
+    # Whether the terminal sent the signal to the whole process group. Only Linux reports the sender. Elsewhere, this is
+    # assumed for every SIGINT and SIGQUIT that arrives while the group is in the foreground.
     is_from_keyboard: bool
 
 

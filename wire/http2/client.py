@@ -55,7 +55,6 @@ class PipeChannel:
         await self.close()
 
     async def close(self) -> None:
-        """Cancel all calls and close the connection."""
         for call in self._calls:
             call.cancel()
         connecting = self._connecting

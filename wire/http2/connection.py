@@ -32,8 +32,8 @@ UNFINISHED_BYTES_MAX: Final = 2 * MESSAGE_BYTES_MAX
 CONNECTION_WINDOW_BYTES: Final = 4 * WINDOW_BYTES
 # A peer that has been silent for this long is sent a ping, and by default has the same time to respond.
 KEEPALIVE_S: Final = 2.0
-# The ping timeout while no call is open. An idle grpcio client reads its socket only every 5 s. It would also miss that
-# the connection was closed, so its next call would fail.
+# The ping timeout while no call is open. It is long because an idle grpcio client reads its socket only every 5 s. If
+# the connection were closed, that client would not notice, and its next call would fail.
 IDLE_PING_TIMEOUT_S: Final = 20.0
 # Limits the replies that h2 can queue for a peer that does not read them.
 UNSENT_BYTES_MAX: Final = 2 * MESSAGE_BYTES_MAX
@@ -333,7 +333,6 @@ class Connection(asyncio.Protocol):
 
     # ------------------------------------------------------------------ methods used by streams
     def write_data(self, frame: bytes) -> None:
-        """Write a DATA frame. Hot path."""
         self._budget.sent += 1
         self._write(frame)
 
@@ -346,14 +345,12 @@ class Connection(asyncio.Protocol):
         return self._unfinished_bytes <= UNFINISHED_BYTES_MAX
 
     def flush(self) -> None:
-        """Write the frames that h2 has queued."""
         outgoing = self.h2.data_to_send()
         if outgoing:
             self._write(outgoing)
 
     # ------------------------------------------------------------------ calls
     def open_stream(self, headers: Headers) -> Stream:
-        """Start a call from the client side."""
         stream = self.add_stream(self.h2.get_next_available_stream_id())
         self.send_headers(stream, headers)
         return stream
@@ -422,7 +419,7 @@ class Connection(asyncio.Protocol):
         if since_ping_s >= timeout_s:
             self.transport.abort()
             return
-        # A connection that has failed may still be waiting for its peer to read.
+        # A closing connection may still be waiting for its peer to read, and must not be pinged.
         if self._silent_checks == 1 and not self.transport.is_closing():
             self.h2.ping(b"trizone.")
             self.flush()

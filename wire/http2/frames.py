@@ -42,7 +42,6 @@ EMPTY_PER_FRAME_MAX: Final = 4
 
 
 def head(length: int, kind: int, flags: int, stream_id: int) -> bytes:
-    """Encode a frame header."""
     return _HEAD.pack(length >> 8, length & 255, kind, flags, stream_id)
 
 

@@ -6,13 +6,15 @@ from h2.connection import H2Connection
 
 
 class H2State(H2Connection):
-    """An H2Connection that tracks few closed streams. With h2's default, node reports would pile up for nine hours."""
+    """An H2Connection that remembers fewer closed streams. h2's default would keep nine hours of node reports."""
 
     MAX_CLOSED_STREAMS = 1024
 
     @property
     def open_inbound_streams(self) -> int:
-        """A count capped below the limit at which h2 closes the connection. The caller resets only the extra stream."""
+        """The stream count, capped so that h2 keeps the connection open at the limit. The caller resets extra
+        streams.
+        """
         return min(super().open_inbound_streams, self.local_settings.max_concurrent_streams - 1)
 
     def take_content_length(self, stream_id: int) -> int:

@@ -1,4 +1,4 @@
-"""Reads the first bytes of a connection to pass HTTP/2 on, and to reject an HTTP/1 client in its own protocol.
+"""Sniffs the first bytes of a connection: HTTP/2 is handed to its protocol, and HTTP/1 gets an HTTP/1 error.
 
 Invariant: nothing is written before the protocol is known, because an HTTP/1 client would treat an HTTP/2 frame as a
 broken response and retry.

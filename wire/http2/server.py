@@ -37,7 +37,7 @@ _OK = grpc.StatusCode.OK
 _UNIT_S: Final = {"H": 3600.0, "M": 60.0, "S": 1.0, "m": 1e-3, "u": 1e-6, "n": 1e-9}
 _LISTEN_BACKLOG = 512
 _DEFAULT_LIMITS: Final = UnauthenticatedLimits()
-# Messages are decompressed on the event loop, where a great many empty gzip members would take too long.
+# Messages are decompressed on the event loop, so the number of gzip members is limited to bound the time.
 _DECOMPRESSORS: Final[dict[str, Callable[[bytes, int], bytes]]] = {
     "gzip": partial(gunzip, members_max=16),
     "deflate": inflate,
@@ -158,7 +158,9 @@ class PipeServer:
         self._bytes_max_by_path[path] = bytes_max
 
     def add_insecure_port(self, address: str) -> int:
-        """Bind `host:port`, and return the port. Despite grpc.aio's name, it uses the server's TLS. Raises OSError."""
+        """Bind `host:port` and return the port. Named after grpc.aio's method, but TLS still applies. Raises
+        OSError.
+        """
         host, _, port = address.rpartition(":")
         family = socket.AF_INET6 if host.startswith("[") else socket.AF_INET
         bound = socket.create_server(
@@ -207,7 +209,7 @@ class PipeServer:
         self._undecided.pop(reader, None)
 
     def _evict_one(self) -> bool:
-        """Close the oldest undecided or unauthenticated connection, from the larger group. False if there is none."""
+        """Close the oldest undecided or unauthenticated connection, whichever kind has more. Returns False if none."""
         if self._is_authentic is not None and len(self._undecided) > len(self._unauthenticated.connections):
             self._evict_undecided()
             return True

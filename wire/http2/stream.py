@@ -22,7 +22,7 @@ UNREAD_BYTES_MAX: Final = 4 * 1024 * 1024
 
 
 def noop(*_: object) -> None:
-    """A placeholder for a callback that is not set."""
+    """Do nothing. The default for callbacks."""
 
 
 class StreamConnection(Protocol):
@@ -116,7 +116,6 @@ class Stream:
 
     @property
     def can_send(self) -> bool:
-        """Whether the stream is open and not blocked."""
         return not (self.is_over or self.is_blocked)
 
     def send_queued(self) -> None:

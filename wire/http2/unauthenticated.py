@@ -14,13 +14,13 @@ from wire.http2.connection import Connection
 
 @dataclass(frozen=True, slots=True)
 class UnauthenticatedLimits:
-    """A connection that exceeds one of these limits is closed."""
+    """Limits for unauthenticated connections. A connection that exceeds a limit is closed."""
 
     # Beyond this number of connections, the oldest is closed.
     count_max: int = 512
     received_bytes_max: int = 64 * 1024
     duration_s_max: float = 60.0
-    # After decompression. A larger message ends only its call.
+    # The size limit after decompression. A larger message ends its call, but not the connection.
     message_bytes_max: int = 4 * 1024
 
 
@@ -75,7 +75,7 @@ class _LimitedProtocol(asyncio.Protocol):
         self._connection.connection_made(transport)
 
     def data_received(self, data: bytes) -> None:
-        # The allowed bytes may contain the call that authenticates the connection. Only then is the rest accepted.
+        # Process the allowed bytes first. The rest is accepted only if those bytes authenticate the connection.
         allowed, rest = data[: self._bytes_left], data[self._bytes_left :]
         self._bytes_left -= len(allowed)
         self._connection.data_received(allowed)
