@@ -140,7 +140,7 @@ class CacheNode:
 
     @asynccontextmanager
     async def writing(self, keys: Sequence[bytes]) -> AsyncIterator[Writing]:
-        """Enclose one write to the table. If the block raises a DynamoError other than a 500, nothing may have changed.
+        """Enclose one write to the table. A DynamoError from the block, except a 500, must mean that nothing changed.
 
         Raises a 503 before the block if there is no leader, and a 500 after it if the caches cannot be corrected.
         """

@@ -29,7 +29,7 @@ _GROUP_BIAS: Final = 12
 
 
 def encode_lexicographic(text: str) -> bytes:
-    """The encoding of a canonical number."""
+    """Encode a canonical number."""
     if text == "0":
         return bytes([_ZERO])
     whole, _, fraction = text.lstrip("-").partition(".")

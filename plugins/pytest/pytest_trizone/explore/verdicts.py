@@ -105,7 +105,7 @@ def _reads(request: Request, write: Request) -> bool:
 
 
 def _repeated_write(run: Run, at: int) -> Request | None:
-    """Return a write before position `at` that repeats an earlier write and changed its item again, or None."""
+    """Return a write of the duplicate delivery at `at` that repeats an earlier write and changed its item again."""
     earlier = set()
     for request in run.requests[:at]:
         # A new timestamp does no harm, but a second increment does, even if its request has another token.
