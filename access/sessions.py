@@ -61,7 +61,7 @@ def _token_key(session_secret: str) -> bytes:
     return derive_key(session_secret.encode(), b"session tokens")
 
 
-def _check_of(secret: str) -> str:
+def _fingerprint_of(secret: str) -> str:
     return derive_key(secret.encode(), b"parent key").hex()[:32]
 
 
@@ -105,7 +105,7 @@ def identify(accounts: Accounts, access_key: str, token: str) -> Identity:
     if not token:
         if (key := accounts.keys.get(access_key)) is None:
             raise unrecognized_client()
-        grant = Grant(NEVER_MS, parent_key=access_key, parent_check=_check_of(key.secret))
+        grant = Grant(NEVER_MS, parent_key=access_key, parent_check=_fingerprint_of(key.secret))
         return Identity(key.principal, grant, key.secret)
     try:
         sealed = b64decode(token, validate=True)
@@ -122,6 +122,6 @@ def _principal_of(accounts: Accounts, grant: Grant) -> Principal:
         policy = parse_policy(orjson.loads(grant.policy), "session", "the session policy") if grant.policy else None
         return accounts.roles[grant.role].session(grant.session_name, policy, grant.tags | grant.transitive_tags)
     key = accounts.keys[grant.parent_key]
-    if _check_of(key.secret) != grant.parent_check:
+    if _fingerprint_of(key.secret) != grant.parent_check:
         raise KeyError(grant.parent_key)
     return key.principal

@@ -23,11 +23,11 @@ log = get_logger()
 
 RETRY_S: Final = 0.1
 # How long a node tries to reach the leader before it takes over.
-PATIENCE_S: Final = 0.3
+TAKEOVER_DELAY_S: Final = 0.3
 # The delay doubles whenever the node is deposed, so that two nodes that cannot reach each other rarely swap roles.
-PATIENCE_S_MAX: Final = 5.0
+TAKEOVER_DELAY_S_MAX: Final = 5.0
 # A node that is not a member has an empty cache, so it waits this much longer to let a member take over.
-OUTSIDER_PATIENCE_S: Final = 0.5
+NON_MEMBER_DELAY_S: Final = 0.5
 
 
 class Election:
@@ -41,9 +41,9 @@ class Election:
         self._now_s = state.clock.monotonic
         self._leader: Leader | None = None
         self._replica: Replica | None = None
-        self._patience_s = PATIENCE_S
+        self._takeover_delay_s = TAKEOVER_DELAY_S
         # The current epoch, and since when this node has had no contact with its leader.
-        self._alone = (-1, 0.0)
+        self._leaderless_since = (-1, 0.0)
 
     async def run(self) -> None:
         """Lead or follow until cancelled."""
@@ -68,16 +68,16 @@ class Election:
             await self._leader.resign()
 
     async def _take_part(self, record: Record) -> None:
-        if record.epoch != self._alone[0]:
-            self._alone = record.epoch, self._now_s()
+        if record.epoch != self._leaderless_since[0]:
+            self._leaderless_since = record.epoch, self._now_s()
         if record.leader in self._state.peers and await self._follow(record):
-            self._alone, self._patience_s = (record.epoch, self._now_s()), PATIENCE_S
-        elif self._now_s() - self._alone[1] >= self._wait_s(record):
+            self._leaderless_since, self._takeover_delay_s = (record.epoch, self._now_s()), TAKEOVER_DELAY_S
+        elif self._now_s() - self._leaderless_since[1] >= self._wait_s(record):
             await self._take_over(record)
 
     def _wait_s(self, record: Record) -> float:
         is_outsider = bool(record.members) and self._state.member not in record.members
-        return (self._patience_s if record.leader else 0.0) + (OUTSIDER_PATIENCE_S if is_outsider else 0.0)
+        return (self._takeover_delay_s if record.leader else 0.0) + (NON_MEMBER_DELAY_S if is_outsider else 0.0)
 
     async def _follow(self, record: Record) -> bool:
         self._replica = Replica(self._state, record, self._dial(record.leader))
@@ -104,4 +104,4 @@ class Election:
         self._leader = Leader(state, self._store, record, starts_s)
         await self._leader.run()
         log.warning("dax_deposed", epoch=record.epoch)
-        self._leader, self._patience_s = None, min(2 * self._patience_s, PATIENCE_S_MAX)
+        self._leader, self._takeover_delay_s = None, min(2 * self._takeover_delay_s, TAKEOVER_DELAY_S_MAX)

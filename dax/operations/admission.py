@@ -47,7 +47,7 @@ class Admission:
         finally:
             claim.shrink_to(0)
 
-    async def wait_for_room(self) -> None:
+    async def wait_for_capacity(self) -> None:
         """Wait until the held memory is below the limit. Raises a 503 after WAIT_S_MAX."""
         try:
             async with asyncio.timeout(WAIT_S_MAX), self._queue:
@@ -72,7 +72,7 @@ class Claim:
         if size_bytes < LARGE_BYTES_MIN:
             return
         if not self._held_bytes:
-            await self._admission.wait_for_room()
+            await self._admission.wait_for_capacity()
         self._held_bytes += size_bytes
         self._admission.held_bytes += size_bytes
 

@@ -41,12 +41,12 @@ class Tagged:
         self.content = content
 
 
-def _keeper(tag: int) -> Any:
+def _tag_decoder(tag: int) -> Any:
     return lambda content, _is_immutable: Tagged(tag, content)
 
 
 # Decimals also stay Tagged, because cbor2 would build a Decimal from a mantissa of any size.
-_TAG_DECODERS: Final = {tag: _keeper(tag) for tag in (DECIMAL_TAG, LIST_INDEX_TAG, *SET_TAGS.values())}
+_TAG_DECODERS: Final = {tag: _tag_decoder(tag) for tag in (DECIMAL_TAG, LIST_INDEX_TAG, *SET_TAGS.values())}
 
 
 class Decoder:

@@ -65,7 +65,7 @@ class DaxConnection(asyncio.Protocol):
         self._get_item_latency = server.responder.get_item_latency
         self._reader = RequestReader(bytes_max=UNAUTHENTICATED_BYTES_MAX)
         self._has_hello = False
-        self._is_stranger = True
+        self._is_unauthenticated = True
         # Nothing is buffered, running or unread, so the next read starts a request that may be answered at once.
         self._is_idle = False
         self._is_running = False
@@ -80,7 +80,7 @@ class DaxConnection(asyncio.Protocol):
         self._unread_bytes = 0
         # What this connection has taken from the server's budget.
         self._held_bytes = 0
-        self._stranger_timer, self._request_timer, self._reply_timer = _Timer(), _Timer(), _Timer()
+        self._handshake_timer, self._request_timer, self._reply_timer = _Timer(), _Timer(), _Timer()
         self._linger_timer, self._closing_timer, self._next_turn = _Timer(), _Timer(), _Timer()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -91,7 +91,7 @@ class DaxConnection(asyncio.Protocol):
         self._client = Client(server.permissions, _ip_of(transport, "peername"), server.shared_region)
         self.hits = HitPath(server.caches, server.copy, partial(server.responder.permit_hits, self._client))
         if server.admit(self):
-            self._stranger_timer.start(server.timeouts.hello_s, self._time_out)
+            self._handshake_timer.start(server.timeouts.hello_s, self._time_out)
         elif len(server.refused) < REFUSED_CONNECTIONS_MAX:
             server.refused.add(self)
             self._end_with(self._error_reply(service_unavailable(_FULL)))
@@ -167,7 +167,7 @@ class DaxConnection(asyncio.Protocol):
         elif (is_waiting_for_input and self._has_eof) or (self._is_draining and not self._is_running):
             self._close()
         else:
-            self._is_idle = is_waiting_for_input and not buffered_bytes and not self._is_stranger
+            self._is_idle = is_waiting_for_input and not buffered_bytes and not self._is_unauthenticated
             self._set_reading_paused(is_paused=not is_waiting_for_input and buffered_bytes >= READ_AHEAD_BYTES_MAX)
             if is_waiting_for_input and buffered_bytes:
                 self._request_timer.start(self._server.timeouts.request_s, self._time_out)
@@ -190,11 +190,11 @@ class DaxConnection(asyncio.Protocol):
         server, client = self._server, self._client
         if frame.method is Method.HELLO:
             client.user_agent, self._has_hello = user_agent_of(frame), True
-            self._stranger_timer.stop()
+            self._handshake_timer.stop()
             if server.permissions is None:
                 self._trust()
             else:
-                self._stranger_timer.start(server.timeouts.authentication_s, self._time_out)
+                self._handshake_timer.start(server.timeouts.authentication_s, self._time_out)
         elif frame.method is Method.AUTHORIZE_CONNECTION:
             self.hits.forget()
             if client.authorize(authorization_of(frame), self._now_s()):
@@ -214,8 +214,8 @@ class DaxConnection(asyncio.Protocol):
         self._get_item_latency.observe(0.0)
 
     def _trust(self) -> None:
-        self._is_stranger, self._reader.bytes_max = False, REQUEST_BYTES_MAX
-        self._stranger_timer.stop()
+        self._is_unauthenticated, self._reader.bytes_max = False, REQUEST_BYTES_MAX
+        self._handshake_timer.stop()
         self._server.trust(self)
 
     def _responded(self, running: asyncio.Task[Response]) -> None:
@@ -259,7 +259,7 @@ class DaxConnection(asyncio.Protocol):
         else:
             # An unauthenticated request may be too large only because the client's signature was rejected.
             self._drop(
-                "malformed", self._error_reply(self._client.refusal() if self._is_stranger else malformed(error))
+                "malformed", self._error_reply(self._client.refusal() if self._is_unauthenticated else malformed(error))
             )
 
     def _drop(self, reason: DropReason, last_reply: bytes) -> None:
@@ -293,5 +293,5 @@ class DaxConnection(asyncio.Protocol):
         self._is_ending, self._is_idle = True, False
         self._reader = RequestReader()
         self._count_buffers()
-        self._stranger_timer.stop()
+        self._handshake_timer.stop()
         self._request_timer.stop()

@@ -44,7 +44,7 @@ class DaxServer:
     # Set whenever a connection ends.
     connection_ended: asyncio.Event = field(default_factory=asyncio.Event)
     # The connections that have not yet sent hello, or a valid signature where one is required. Oldest first.
-    _strangers: dict[DaxConnection, None] = field(default_factory=dict)
+    _unauthenticated: dict[DaxConnection, None] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         if self.permissions is not None:
@@ -52,7 +52,7 @@ class DaxServer:
 
     @property
     def has_clients(self) -> bool:
-        return len(self.connections) > len(self._strangers)
+        return len(self.connections) > len(self._unauthenticated)
 
     def admit(self, connection: DaxConnection) -> bool:
         """Add a connection and return True, or False if full. To make space, the oldest unauthenticated one is
@@ -60,22 +60,22 @@ class DaxServer:
         """
         if len(self.connections) >= self.connections_max:
             self.count_drop("connections_max")
-            if not self._strangers:
+            if not self._unauthenticated:
                 return False
-            oldest = next(iter(self._strangers))
+            oldest = next(iter(self._unauthenticated))
             self.forget(oldest)
             oldest.abort()
         self.connections.add(connection)
-        self._strangers[connection] = None
+        self._unauthenticated[connection] = None
         return True
 
     def trust(self, connection: DaxConnection) -> None:
-        self._strangers.pop(connection, None)
+        self._unauthenticated.pop(connection, None)
 
     def forget(self, connection: DaxConnection) -> None:
         self.connections.discard(connection)
         self.refused.discard(connection)
-        self._strangers.pop(connection, None)
+        self._unauthenticated.pop(connection, None)
         self.connection_ended.set()
 
     def count_drop(self, reason: DropReason) -> None:

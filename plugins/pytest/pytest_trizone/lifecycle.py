@@ -66,7 +66,7 @@ class Lifecycle:
 
     def close(self) -> None:
         self.end_test()
-        self._point()
+        self._update_redirect()
         if "shared" in vars(self):
             self.shared.close()
 
@@ -85,7 +85,7 @@ class Lifecycle:
             return
         seed, shared = test.find_seed(), self.shared
         test.uses_cluster = True
-        self._lift()
+        self._restore_environment()
         if late or not self._setting_up:
             self._reset(seed)
         for fixture in late:
@@ -93,14 +93,14 @@ class Lifecycle:
             self._watch(fixture)
         if test.has_started:
             self.scopes.note_test()
-        self._point()
+        self._update_redirect()
         # A fixture of session scope may still start a container and set TRIZONE_CONNECT.
         if shared.has_connected and not self._running:
             self.check_cluster()
 
     def avoid_cluster(self) -> None:
         """Stop redirecting clients for the current test, until it requests the cluster."""
-        self._point()
+        self._update_redirect()
 
     def start_test(self) -> None:
         """Reset the cluster for the test if necessary. Call it once the test's wide fixtures are set up."""
@@ -111,9 +111,9 @@ class Lifecycle:
         if test.uses_cluster:
             self._has_run_a_test = True
             if not self.scopes.is_reset:
-                self._lift()
+                self._restore_environment()
                 self._reset(test.find_seed())
-                self._point()
+                self._update_redirect()
             self._attempt(self.on_test_start)
         self.scopes.note_test()
 
@@ -146,9 +146,9 @@ class Lifecycle:
         self._running, self._setting_up = [], []
         if any(one.is_redirected for one in self.scopes.fixtures):
             # Keep redirecting, because the threads of wide fixtures may send requests before the next test begins.
-            self._lift()
+            self._restore_environment()
         else:
-            self._point()
+            self._update_redirect()
         self._end_turn()
 
     def _end_turn(self) -> None:
@@ -164,7 +164,7 @@ class Lifecycle:
     ) -> Iterator[WideFixture]:
         """Enclose a wide fixture's setup. `is_wanted` returns whether a test that uses the cluster also uses it."""
         fixture = WideFixture(name, definition, self._test.uses_cluster or (is_wanted() and self._has_options()))
-        self._lift()
+        self._restore_environment()
         if self._setting_up:
             self._capture(self._setting_up[-1])
         self.scopes.fixtures.append(fixture)
@@ -172,21 +172,21 @@ class Lifecycle:
         self._setting_up.append(fixture)
         if fixture.is_redirected:
             self._watch(fixture)
-        self._point()
+        self._update_redirect()
         try:
             yield fixture
         finally:
-            self._lift()
+            self._restore_environment()
             self._running.pop()
             self._capture(self._setting_up.pop())
             if is_session and fixture.is_redirected and not (self._has_run_a_test or self._running):
                 self._read_options_again()
-            self._point()
+            self._update_redirect()
 
     def tear_down(self, fixture: WideFixture, finalizer: Callable[[], object]) -> None:
         """Run a finalizer with clients redirected only if the fixture's setup was, whichever test has just ended."""
         __tracebackhide__ = True
-        self._lift()
+        self._restore_environment()
         self._running.append(fixture)
         try:
             if fixture.is_redirected:
@@ -196,14 +196,14 @@ class Lifecycle:
                 else:
                     self._reset(fixture.seed)
                 self.scopes.note_tear_down()
-            self._point()
+            self._update_redirect()
             finalizer()
         finally:
-            self._lift()
+            self._restore_environment()
             if fixture in self._saved:
                 self._saved[fixture].close()
             self._running.pop()
-            self._point()
+            self._update_redirect()
 
     def end_scope(self, fixture: WideFixture) -> None:
         self.scopes.remove(fixture)
@@ -262,7 +262,7 @@ class Lifecycle:
         except TrizoneError as error:
             self._failure = error
 
-    def _lift(self) -> None:
+    def _restore_environment(self) -> None:
         """Restore the environment, which a new cluster must not inherit. Existing clients stay redirected."""
         overlay, self._overlay = self._overlay, None
         if overlay is not None:
@@ -271,9 +271,9 @@ class Lifecycle:
                 self._saved.setdefault(self._running[-1], overlay)
             overlay.close()
 
-    def _point(self) -> None:
+    def _update_redirect(self) -> None:
         """Start or stop redirecting clients, depending on whether the code that runs next uses the cluster."""
-        self._lift()
+        self._restore_environment()
         if self._running[-1].is_redirected if self._running else self._test.uses_cluster:
             kept = {name for one in self.scopes.fixtures for name in one.variables & REGION_VARIABLES}
             kept |= self._running[-1].variables if self._running else set()

@@ -74,7 +74,7 @@ class Suite:
     def _try(self, trial: Trial) -> None:
         run = self._rerun(trial, trial.injection)
         if run.obstacle or (run.failure is not None and not run.injections):
-            self._doubt(trial, run, "failed before the fault was injected")
+            self._report_flaky(trial, run, "failed before the fault was injected")
             return
         if not run.injections or run.requests[run.injections[0]].caller != trial.request.caller:
             self._report.leave_out("faults whose request came at another position in the rerun")
@@ -83,11 +83,11 @@ class Suite:
             return
         if result.verdict is Verdict.FINDING and not self._report.has(result.identity, Verdict.FINDING):
             if (run := self._rerun(trial, None)).failure or run.obstacle:
-                self._doubt(trial, run, "failed when it was run again without a fault")
+                self._report_flaky(trial, run, "failed when it was run again without a fault")
                 return
             again = judge(run := self._rerun(trial, trial.injection), call_wrote=trial.call_writes)
             if again is None or (again.verdict, again.identity) != (result.verdict, result.identity):
-                self._doubt(trial, run, f"had two different results with the fault {trial.injection}")
+                self._report_flaky(trial, run, f"had two different results with the fault {trial.injection}")
                 return
         replay = self._runner.replay_command(trial.test, trial.injection)
         self._report.add(replace(result, test=trial.test, replay=replay))
@@ -96,7 +96,7 @@ class Suite:
         self._report.reruns += 1
         return replace(self._runner.rerun(trial.test, injection), includes_helpers=self._includes_helpers)
 
-    def _doubt(self, trial: Trial, run: Run, why: str) -> None:
+    def _report_flaky(self, trial: Trial, run: Run, why: str) -> None:
         """Report the trial's test as flaky. If the run cannot be evaluated, count it as left out instead."""
         if run.obstacle:
             self._report.leave_out(run.obstacle)
