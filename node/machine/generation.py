@@ -68,7 +68,6 @@ class Generation:
         return own
 
     def stored_records(self) -> dict[bytes, bytes]:
-        """The partition's own records (table 0) by logical key, in order."""
         start = self.prefix + keyspace.OWN_RECORDS
         pairs = self.store.scan(Family.DATA, start, keyspace.after(start))
         return {key[keyspace.PREFIX_BYTES :]: value for key, value in pairs}
@@ -85,7 +84,7 @@ class Generation:
     def snapshot(self, hybrid_time: int, deferred: Iterator[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
         """Yield the hybrid time, then all pairs by logical key. `deferred` holds the stream rows not stored yet."""
         start, end = keyspace.generation_range(self.group_id, self.number)
-        # The scans are opened here, so they show this moment regardless of when they are read.
+        # Open the scans now, so that they show the current state no matter when they are read.
         items, history, outbox = [self.store.scan(family, start, end) for family in STATE_FAMILIES]
         if self.lineage.is_shared:
             items = chain(self._replicated_records(), self._share(tables_section(self.lineage.rows_prefix)))
@@ -109,7 +108,7 @@ class Generation:
                 self.store.delete_range(family, prefix, keyspace.after(prefix))
 
     def delete_own_share(self) -> None:
-        """Delete this generation but keep other partitions' rows under its prefix. The batch must hold none of its
+        """Delete this generation except other partitions' rows. The batch must not hold any of this partition's
         rows.
         """
         store, prefix, lineage = self.store, self.prefix, self.lineage

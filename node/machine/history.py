@@ -2,8 +2,8 @@
 
 Every replica compares a write with the item that it replaces, so the log holds no old images, and a stream begins
 exactly at the entry that opens it (docs/decisions/0032). Invariant: a change is recorded in the batch that applies it,
-or is deferred (node.machine.deferred_rows). A write that leaves its item unchanged is not recorded, except by archive
-streams and the outboxes of global tables, which do not compare (docs/decisions/0033 and 0034).
+or is deferred (node.machine.deferred_rows). A write that leaves its item unchanged is not recorded. Archive streams and
+the outboxes of global tables are exceptions, and record every write (docs/decisions/0033 and 0034).
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ from replication.ports import Family, Store
 from wire import changes, data_pb2, log_pb2
 
 _DATA: Final = Family.DATA
-# A store snapshot pins a memtable, and snapshots within one short window mostly pin the same one. If snapshots are held
-# for too many windows, a new archive stream reads its base copy from the live table instead.
+# A store snapshot pins a memtable, and snapshots taken within one short window mostly pin the same memtable. If open
+# snapshots span too many windows, a new archive stream reads its base copy from the live table instead.
 _SNAPSHOT_MOMENTS_MAX: Final = 4
 _SNAPSHOT_MOMENT_MS: Final = 10_000
 
@@ -32,7 +32,7 @@ BY_CLIENT: Final = 0
 BY_EXPIRY: Final = 1
 # A write from another region, or a logged result that leaves the item unchanged. It is not sent to other regions.
 BY_OTHERS: Final = 2
-# Part of the copy that fills a new replica table. A stream of the whole table would crowd out all others for a day.
+# Part of the initial copy of a global table. Streams skip it: a whole table would crowd out other records for a day.
 BY_LOAD: Final = 3
 
 
@@ -54,10 +54,10 @@ class History:
         self._payload = b""
         # The outbox in `recording` of each global table, by table id.
         self.outboxes: dict[int, RegionOutbox] = {}
-        # Strong global tables, which only their journals write to. A router that is unaware of this must retry.
+        # Strongly consistent global tables, which only their journals write to. A router that bypasses the journal must
+        # retry.
         self.strong_tables: set[int] = set()
-        # The strong tables, and replica tables that are shipping their last writes. A leader rejects client writes to
-        # them.
+        # Tables that reject client writes: `strong_tables`, and replica tables that are shipping their last writes.
         self.closed_tables: set[int] = set()
         self._reading_old_items: set[int] = set()
         # The hybrid time of the last entry that is visible in the store.
@@ -73,22 +73,17 @@ class History:
 
     @property
     def size_bytes(self) -> int:
-        """The total size of the records of all streams."""
         return sum([stream.size_bytes for stream in self.streams.values()])
 
     @property
     def outbox_bytes(self) -> int:
-        """The total size of the records in the outboxes of global tables."""
         return sum([outbox.size_bytes for outbox in self.outboxes.values()])
 
     def refuses(self, table_id: int) -> bool:
-        """Whether writes to the table are rejected because the history is full. Region outboxes have their own
-        limit.
-        """
+        """Whether the table's writes are rejected because the history is full. Region outboxes do not count."""
         return self.is_full and any(not isinstance(one, RegionOutbox) for one in self.recording.get(table_id, []))
 
     def reads_old_items(self, table_id: int) -> bool:
-        """Whether applying a write to the table reads the item that it replaces."""
         return table_id in self._reading_old_items
 
     def open_outbox(self, stream_id: int) -> RegionOutbox | None:
@@ -114,7 +109,7 @@ class History:
                 self._changed[stream.stream_id] = stream
 
     def record(self, table_id: int, key: bytes, new: bytes, hybrid_time: int, commit_time: int, origin: int) -> None:
-        """Record a write of `new` (empty for a delete) at a physical key, for `recording_each_write`. Hot path."""
+        """Record a write of `new` (empty for a delete) in the streams of `recording_each_write`. `key` is physical."""
         item_key = key[keyspace.ITEM_HEAD_BYTES :]
         old = self._replace(key, new) if self.reads_old_items(table_id) else b""
         for stream in self.recording_each_write[table_id]:
@@ -165,7 +160,7 @@ class History:
             self._unwritten.clear()
 
     def apply(self, command: log_pb2.StreamCommand, hybrid_time: int) -> None:
-        """Apply a stream command, which is idempotent. All earlier entries must have been written to the store."""
+        """Apply a stream command, which is idempotent. The effects of all earlier entries must be in the store."""
         which, stream = command.WhichOneof("command"), self.streams.get(command.stream_id)
         if stream is None:
             if which not in ("open", "close"):

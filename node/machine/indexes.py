@@ -99,9 +99,7 @@ class IndexRecords:
 
     # ------------------------------------------------------------------ creating and dropping indexes
     def begin(self, prefix: bytes, begin: log_pb2.BeginIndex) -> None:
-        """Start maintaining an index, unless it exists or was dropped. Writes evaluated from now on carry its
-        changes.
-        """
+        """Start maintaining an index, unless it exists or was dropped. Later writes then carry its changes."""
         index_id = begin.index.index_id
         if index_id in self._table_of or index_id in self._dropped or begin.table_id in self._dropped:
             return
@@ -146,7 +144,6 @@ class IndexRecords:
             self.definitions.pop(table_id, None)
 
     def has(self, index_id: int) -> bool:
-        """Whether writes maintain the index."""
         return index_id in self._table_of
 
     def table_of(self, index_id: int) -> int:
@@ -223,7 +220,9 @@ class IndexRecords:
             self.unfinished.add(index_id)
 
     def trim(self, prefix: bytes, trim: log_pb2.OutboxTrim) -> None:
-        """Delete the records that the target has applied, one by one, because the unwritten batch cannot be scanned."""
+        """Delete the outbox records that the target has applied. They are deleted by key, as the batch cannot be
+        scanned.
+        """
         target = trim.target
         waiting = self.outbox.get(target)
         if waiting is None:
@@ -268,5 +267,4 @@ def decode_outbox_record(logical_key: bytes, value: bytes) -> tuple[int, OutboxR
 
 
 def change_in(outbox_value: bytes) -> bytes:
-    """Return the serialized IndexChange in a stored outbox record."""
     return outbox_value[HYBRID_TIME_BYTES:]

@@ -50,10 +50,9 @@ class Installer:
             self._own_records[key] = value
 
     def commit(self, applied_index: int) -> None:
-        """Add the switch to the staged generation to the shared batch."""
+        """Load the staged generation and make it current, with the next write of the shared batch."""
         self._staged.load(self._own_records, self._outbox, self._requests, self._transactions)
         self._switch(self._staged, self._own_records, applied_index, self._hybrid_time)
 
     def abort(self) -> None:
-        """Delete the staged generation."""
         self._staged.delete()

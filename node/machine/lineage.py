@@ -1,7 +1,7 @@
 """A partition's range of hashes, its parent and children, and where in the store its rows are.
 
-Owned by node.machine.generation. A founding partition that has never split has no record, and needs none: everything
-under its prefix is its own. Invariant: a range only shrinks, and only at its upper end.
+A founding partition that has never split has no record, because it owns everything under its prefix. Invariant: a range
+only shrinks, and only at its upper end.
 """
 
 from __future__ import annotations
@@ -34,12 +34,11 @@ class Lineage:
         self.moved = b""
 
     def load(self, own: dict[bytes, bytes]) -> None:
-        """Read the record from the partition's own records, by logical key."""
         self.record = log_pb2.LineageRecord.FromString(own.get(keyspace.LINEAGE, b""))
         self._read_record()
 
     def save(self) -> None:
-        """Add the record to the batch, after it has been changed."""
+        """Add `record` to the batch and refresh the copies of its fields. Call it after modifying `record`."""
         self._store.put(Family.DATA, self._prefix + keyspace.LINEAGE, self.record.SerializeToString())
         self._read_record()
 
@@ -52,7 +51,6 @@ class Lineage:
         self.moved = data_pb2.Moved(children=children).SerializeToString()
 
     def split_of(self, child: int) -> log_pb2.Split | None:
-        """The split that created a child of this partition."""
         for split in self.record.children:
             if split.child == child:
                 return split
@@ -74,6 +72,6 @@ class Lineage:
         return start, max(start, min(end, high))
 
     def stored_range(self, head: bytes) -> tuple[bytes, bytes]:
-        """The physical keys of this partition's rows in one table, or in one bucket of tokens."""
+        """Return the physical key range of this partition's rows under `head`, a table's or token bucket's prefix."""
         head = self.rows_prefix + head
         return span(head, self.first_hash, self.end) if self.is_shared else (head, keyspace.after(head))

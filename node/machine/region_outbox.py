@@ -1,8 +1,8 @@
 """One partition's state for a global table: the writes to ship to other regions, and the versions of its items.
 
-Versions are stored under the outbox's id by item key, including those of deleted items. Invariant: a local write's
-version is its position in the outbox, and positions are kept above every merged version. A local write therefore beats
-every write that this partition has seen, without reading a version (docs/decisions/0034).
+Versions are stored under the outbox's id by item key, including the versions of deleted items. Invariant: a local
+write's version is its position in the outbox, and positions are kept above every merged version. A local write
+therefore beats every write that this partition has seen, without reading a version (docs/decisions/0034).
 """
 
 from __future__ import annotations
@@ -22,8 +22,6 @@ VERSIONS_PER_STEP: Final = 512
 
 
 class RegionOutbox(StreamRecords):
-    """The applied state of a global table's outbox in one partition."""
-
     def __init__(
         self, store: Store, prefix: bytes, stream_id: int, stored: data_pb2.StreamShards, lineage: Lineage
     ) -> None:
@@ -31,7 +29,8 @@ class RegionOutbox(StreamRecords):
         self.member_id = stored.view.member_id
         self.needs_old_item = False
         self._has_new = True
-        # Not replicated. A leader raises it at evaluation, or a stale merge could follow the merge that fences it.
+        # Not replicated. A leader raises it as soon as it evaluates a merge, so that no merge from an older epoch can
+        # enter the log after that merge.
         self.epoch = stored.epoch
         self._lineage = lineage
         self._versions_head = lineage.rows_prefix + keyspace.item_key(stream_id, b"")
@@ -40,14 +39,14 @@ class RegionOutbox(StreamRecords):
 
     @property
     def versions_range(self) -> tuple[bytes, bytes]:
-        """The range of physical keys that holds the item versions."""
         return self._lineage.stored_range(keyspace.item_key(self.stream_id, b""))
 
     @property
     def implied_version(self) -> bytes:
         """The version of an item that has no stored version.
 
-        Its time is when the table became global. It is 0 once all regions have those items, and in a strong table.
+        The version's time is when the table became global. It is 0 once a horizon shows that all regions have these
+        items, and always in a strongly consistent table.
         """
         stored = self.stored
         return encode_version(
@@ -63,7 +62,7 @@ class RegionOutbox(StreamRecords):
         self._store.put(_DATA, self._versions_head + key, version)
 
     def observe(self, clock: int, epoch: int, hybrid_time: int) -> None:
-        """Advance the clock and the epoch to those of a merge in the entry at `hybrid_time`."""
+        """Advance the outbox to a merge's `clock` and `epoch`. `hybrid_time` is the time of the merge's log entry."""
         stored = self.stored
         if clock >= hybrid_time or epoch > stored.epoch:
             # End the open row first, because its versions were assigned from the current position.
@@ -74,7 +73,10 @@ class RegionOutbox(StreamRecords):
             self.save()
 
     def forget(self, horizon: int) -> None:
-        """Delete the next portion of the versions up to `horizon`. Earlier entries must be written to the store."""
+        """Delete the item versions with a time up to `horizon`, scanning at most VERSIONS_PER_STEP per call.
+
+        This scans the store, so the write batch must have been written.
+        """
         stored, head = self.stored, self._versions_head
         if horizon > stored.horizon:
             stored.horizon, stored.forgotten_key = horizon, b"\x00"

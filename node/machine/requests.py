@@ -2,8 +2,8 @@
 
 There is one record per log entry. The records are in the OUTBOX column family, so that their tombstones do not slow
 down scans of DATA. The ids are cached in memory, and responses are read on demand. Invariants: applying is total and
-deterministic, so eviction depends only on the log. It deletes the oldest records as one range and advances
-`forgotten_time`. Whether a write issued up to that time was applied is unknown, unless its id is still here.
+deterministic, so eviction depends only on the log. Eviction deletes the oldest records as one range and advances
+`forgotten_time`. A write issued up to that time may have been applied even if its id is not here.
 """
 
 from __future__ import annotations
@@ -49,8 +49,6 @@ class RequestRecord:
 
 
 class RequestMemory:
-    """The applied request ids of one partition."""
-
     def __init__(self, store: Store) -> None:
         self._store = store
         self.applied: dict[bytes, RequestRecord] = {}

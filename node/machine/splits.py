@@ -1,7 +1,7 @@
 """Applies a Split entry: the partition keeps the lower part of its range, and its child starts with the upper part.
 
 The write batch must be empty. No row is copied. The child gets a copy of the partition's own records (table 0) and of
-the description of each stream. Request ids, votes, the index outbox and stream records stay with the parent.
+each stream's shard record. Request ids, votes, the index outbox and stream records stay with the parent.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from wire import data_pb2, log_pb2
 def split_state(
     generation: Generation, history: History, shared: SharedPrefixes, split: log_pb2.Split, *, creates_child: bool
 ) -> None:
-    """Add the effects of a split to the batch. `creates_child` is false if this node gets the child in another way."""
+    """Add the effects of a split to the batch. Without `creates_child`, the child's rows are deleted on this node."""
     lineage = generation.lineage
     streams = history.split(generation.group_id, split.hybrid_time, split.index)
     if creates_child:

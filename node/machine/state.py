@@ -52,10 +52,10 @@ class Births(Protocol):
         ...
 
     def catch_up(self, parent_id: int, split: log_pb2.Split, snapshot_index: int) -> bool:
-        """A snapshot that is about to be installed shows this split. Apply it first, if the log has it.
+        """Apply `split` from the log, if the log has it, before a snapshot that includes the split is installed.
 
-        Returns True if the log lacks it, but this state may hold the last copy of the child's rows. The caller then
-        splits this state before it installs the snapshot.
+        Return True if the log lacks the split but the current state may hold the last copy of the child's rows. The
+        caller must then split the current state before it installs the snapshot.
         """
         ...
 
@@ -66,13 +66,13 @@ class PartitionState:
     def __init__(
         self, store: Store, group_id: int, hybrid_clock: HybridClock, shared: SharedPrefixes | None = None
     ) -> None:
-        """All states on one store must be given the same `shared`, if any of them can split."""
+        """If any partition on `store` can split, all of their states must be given the same `shared`."""
         self._store = store
         self._shared = shared = shared or SharedPrefixes(store)
         self.births: Births | None = None
         self.group_id = group_id
         self._hybrid_clock = hybrid_clock
-        # All states on this store. A batch that is written in the middle of a turn must be complete for each of them.
+        # Returns all states on this store. A batch written in mid-turn must include the applied index of each.
         self.sharing_batch: Callable[[], list[PartitionState]] = lambda: [self]
         self._applied_key = keyspace.applied_key(group_id)
         record = store.get(Family.META, self._applied_key)
@@ -102,7 +102,7 @@ class PartitionState:
                     self._store.delete_range(family, start, end)
 
     def _use_generation(self, generation: Generation, _own: dict[bytes, bytes], /) -> None:
-        """Make a loaded generation the current one. The catalog's subclass also needs the partition's own records."""
+        """Make a loaded generation current. `_own` (the partition's own records) is for the catalog's subclass."""
         self._generation = generation
         self._prefix = generation.prefix
         self._requests = generation.requests
@@ -132,7 +132,6 @@ class PartitionState:
 
     @property
     def applied_time(self) -> int:
-        """The hybrid time of the last applied entry."""
         return self._hybrid_time
 
     def apply(self, index: int, payload: bytes) -> object:
@@ -169,8 +168,9 @@ class PartitionState:
         return result
 
     def _finish_drop(self, table_id: int) -> None:
-        """Delete a dropped table's whole range once all users of the prefix have dropped it, to end its encryption
-        area.
+        """Delete a dropped table's whole key range once all partitions that share the prefix have dropped it.
+
+        Only this ends the table's encryption area (node.encryption.store).
         """
         prefix = self.lineage.rows_prefix
         done = {state.group_id for state in self.sharing_batch() if table_id in state.dropped_tables}
@@ -220,7 +220,7 @@ class PartitionState:
         return self._applier.written_index
 
     def recover_from_quorum_loss(self) -> int:
-        """Continue from this state although later entries were lost. Returns the time of the last write, in ms."""
+        """Accept this state although later entries were lost. Return the time of the last applied entry, in ms."""
         return self._hybrid_time >> 16
 
     def note_applied(self, index: int) -> None:
@@ -259,7 +259,7 @@ class PartitionState:
 
     def _delete_generation(self) -> None:
         if self.lineage.is_shared:
-            # Deleting a share scans the store, so the batch must be written first.
+            # Deleting this partition's part of a shared prefix scans the store, so the batch must be written first.
             self.flush()
             self._write_batch()
             if self._shared.remove(self.group_id):
@@ -286,18 +286,16 @@ class PartitionState:
 
     @property
     def generation(self) -> int:
-        """The number of the current generation."""
         return self._generation.number
 
     # ------------------------------------------------------------------ reads
     def get(self, logical_key: bytes) -> bytes | None:
-        """The item stored at a logical key."""
         return self._store.get(_DATA, self._read_rows_prefix + logical_key)
 
     def scan(self, start: bytes, end: bytes, *, backward: bool = False) -> Iterator[tuple[bytes, bytes]]:
-        """This partition's pairs whose logical keys are in [start, end), which is within one table.
+        """Yield this partition's pairs with logical keys in [start, end). The range must lie within one table.
 
-        The keys returned are physical: a caller that needs the logical key strips the first keyspace.PREFIX_BYTES.
+        The yielded keys are physical. Strip the first keyspace.PREFIX_BYTES to get a logical key.
         """
         start, end = self.lineage.clamp(start, end)
         scan = self._store.scan_back if backward else self._store.scan
@@ -308,7 +306,7 @@ class PartitionState:
         return self.get(keyspace.CATALOG) or b""
 
     def batch_written(self) -> None:
-        """Called after the batch is written, which makes the applied entries readable."""
+        """Note that the batch was written, which makes the applied entries readable."""
         if self._read_prefix is not self._prefix:
             self._read_prefix, self._read_rows_prefix = self._prefix, self.lineage.rows_prefix
             self.history.release_snapshots()
@@ -319,19 +317,16 @@ class PartitionState:
     # ------------------------------------------------------------------ indexes
     @property
     def outbox_count(self) -> int:
-        """The number of index changes in the outbox, for all targets."""
         return self._index_records.outbox_count
 
     @property
     def outbox_bytes(self) -> int:
-        """The stored size of the index changes in the outbox."""
         return self._index_records.outbox_bytes
 
     def has_index(self, index_id: int) -> bool:
         return self._index_records.has(index_id)
 
     def table_of_index(self, index_id: int) -> int:
-        """The id of an index's table. Raises KeyError if the index is not maintained."""
         return self._index_records.table_of(index_id)
 
     def is_backfilled(self, index_id: int) -> bool:
@@ -369,14 +364,11 @@ class PartitionState:
 
     @property
     def forgotten_time(self) -> int:
-        """The hybrid time up to which request ids have been forgotten, or 0 if all are remembered."""
         return self._requests.forgotten_time
 
     # ------------------------------------------------------------------ transactions
     def transaction_response(self, transaction_id: bytes) -> data_pb2.TransactionAnswer | None:
-        """This partition's current response for a transaction, or None if it has no record of a vote."""
         return self.transactions.response(self._read_prefix, transaction_id)
 
     def token(self, key: bytes, hybrid_time: int) -> log_pb2.TokenRow | None:
-        """Return the committed transaction that holds this idempotency token at `hybrid_time`, if any."""
         return self.transactions.token(self._read_rows_prefix, key, hybrid_time)

@@ -24,7 +24,7 @@ _NEVER: Final = 2**64 - 1
 
 
 class StreamRecords:
-    """The applied state of one stream. Methods that read the store require the batch to have been written."""
+    """The applied state of one stream. Write the batch before calling a method that reads the store."""
 
     def __init__(self, store: Store, prefix: bytes, stream_id: int, stored: data_pb2.StreamShards) -> None:
         self._store = store
@@ -46,7 +46,7 @@ class StreamRecords:
         # The positions of the first and last remaining rows, or 0 if there are none.
         self.oldest = self.newest = 0
         self._written_bytes = stored.trimmed_bytes
-        # A new stream has no rows, and searching for one would scan all tombstones of the preceding stream.
+        # A new stream has no rows, and searching for a row would scan all tombstones of the preceding stream.
         first_key = self._key(stored.trimmed_position + 1)
         last = next(store.scan_back(_HISTORY, first_key, self._end_key), None) if stored.shards else None
         if last is not None:
@@ -70,7 +70,6 @@ class StreamRecords:
 
     @property
     def is_recording(self) -> bool:
-        """Whether the stream is open and not paused."""
         return self.is_open and self.stored.gap_end != _NEVER
 
     @property
@@ -94,9 +93,7 @@ class StreamRecords:
             self.end_row(hybrid_time)
 
     def end_entry(self, hybrid_time: int, log_index: int, payload: bytes, skipped: frozenset[int]) -> None:  # noqa: ARG002
-        """Finish an entry's changes. `payload` (the entry, if deferrable) and `skipped` are used by
-        DeferringRecords.
-        """
+        """Finish an entry's changes. The last three arguments are used only by DeferringRecords."""
         self.end_row(hybrid_time)
 
     def end_row(self, hybrid_time: int) -> None:
@@ -124,7 +121,7 @@ class StreamRecords:
         """Close the open shard, if there is one, and start a new shard."""
         self.close_shard(hybrid_time)
         shards = self.stored.shards
-        # A shard's id is derived from its start in milliseconds, so two shards cannot start in the same one.
+        # A shard's id is derived from its start in milliseconds, so each shard must start in a later millisecond.
         earliest = ((shards[-1].start >> 16) + 1) << 16 if shards else 0
         shards.add(start=self._next_position(max(hybrid_time, earliest)))
 
@@ -148,7 +145,7 @@ class StreamRecords:
         # Archive streams and region outboxes have a single shard, which starts at the time of their base copy.
         child.shards.add(start=stored.shards[0].start)
         child.parent_position = self.newest or stored.trimmed_position
-        # Positions can be ahead of the hybrid time, and the child's must be later than all of them.
+        # Positions can be ahead of the hybrid time, and the child's positions must follow all of the parent's.
         child.clock = self.last_position
         child.epoch, child.horizon, child.forgotten_key = stored.epoch, stored.horizon, stored.forgotten_key
         child.is_sealed, child.gap_end = stored.is_sealed, stored.gap_end
@@ -168,7 +165,7 @@ class StreamRecords:
     def trim(self, position: int) -> None:
         """Delete the rows and closed shards up to `position`.
 
-        The last shard is kept, so that a read can tell a trimmed shard from one that this replica has not applied yet.
+        The last shard is kept, so that a read can tell a trimmed shard from a shard that this replica has yet to open.
         """
         stored = self.stored
         while len(stored.shards) > 1 and stored.shards[0].end <= position:
@@ -177,7 +174,7 @@ class StreamRecords:
             del stored.shards[0]
         if not 0 < self.oldest <= position:
             return
-        # Use the last deleted row, not `position`, so that a reader at the end of an idle shard has missed nothing.
+        # Record the last deleted row, not `position`, so that a caught-up reader of an idle shard sees no gap.
         last, stored.trimmed_changes, stored.trimmed_bytes = self._row_up_to(min(position, self.newest))
         stored.trimmed_position = last
         self._store.delete_range(_HISTORY, self._key(self.oldest), self._key(last + 1))
@@ -198,7 +195,7 @@ class StreamRecords:
 
     # ------------------------------------------------------------------ reading
     def describe(self) -> data_pb2.StreamShards:
-        """Return the stored shard record, with the additional fields that only responses have."""
+        """Return the stored shard record, with the last positions that a STREAM_SHARDS response adds."""
         described = data_pb2.StreamShards(last_position=self.last_position)
         described.MergeFrom(self.stored)
         for shard in described.shards:
@@ -239,13 +236,13 @@ class StreamRecords:
         return keyspace.last_number(next(self._store.scan(_HISTORY, self._key(position + 1), self._end_key))[0])
 
     def position_freeing(self, size_bytes: int) -> int:
-        """Return the position up to which a trim frees at least `size_bytes`, or else the last position."""
+        """Return the lowest position at which a trim frees `size_bytes`, or the last position if no trim does."""
         wanted = self.stored.trimmed_bytes + size_bytes
         positions = range(self.oldest, self.newest)
         return self.oldest + bisect_left(positions, wanted, key=lambda position: self._row_up_to(position)[2])
 
     def _row_up_to(self, position: int) -> tuple[int, int, int]:
-        """Return position, change count and cumulative bytes of the last row up to `position`, which must exist."""
+        """Return the position, change count and cumulative bytes of the last row up to `position`. One must exist."""
         key, row = next(self._store.scan_back(_HISTORY, self._key(self.oldest), self._key(position + 1)))
         _, changes, written_bytes = keyspace.STREAM_ROW_HEAD.unpack_from(row)
         return keyspace.last_number(key), changes, written_bytes

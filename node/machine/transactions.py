@@ -1,9 +1,9 @@
-"""A partition's replicated transaction state: its votes, and the tokens of transactions whose first partition it is.
+"""A partition's replicated transaction state: its votes, and the idempotency tokens that it stores.
 
-A transaction is closed once no other partition can need this vote. A committed transaction is therefore closed only
-after all of its partitions have applied it. Invariants: applying is total and deterministic, so eviction depends only
-on the log. Only closed transactions are evicted, and `forgotten_time` then moves past their start, so that a late
-request cannot cause a second vote.
+A token is stored in its transaction's first partition. A transaction is closed once no other partition can need this
+partition's vote, so a committed transaction is closed only after all of its partitions have applied it. Invariants:
+applying is total and deterministic, so eviction depends only on the log. Only closed transactions are evicted, and
+`forgotten_time` then moves past their start time, so that a late request cannot cause a second vote.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _VOTE_FIELD: Final[int] = log_pb2.TransactionRow.VOTE_FIELD_NUMBER
 WINDOW_MS = REQUEST_MEMORY_MS
 # The maximum number of closed transactions kept per partition. Each takes about 150 bytes of memory.
 ROWS_MAX = 1 << 15
-# Tokens are deleted by time bucket. The buckets kept are the current one and those that can still hold a valid token.
+# Tokens are deleted by time bucket. Only buckets that can still hold a valid token are kept.
 BUCKET_MS: Final = TOKEN_MS // 2
 _BUCKETS: Final = TOKEN_MS // BUCKET_MS + 1
 
@@ -68,7 +68,7 @@ class TransactionRecords:
         self._closed_at = 0, b""
         # The buckets that got a token since this state was loaded, and have not been deleted.
         self._buckets: set[int] = set()
-        # A transaction that began before this hybrid time may have been voted on even if it has no row.
+        # If a transaction began before this hybrid time, this partition may have voted on it and evicted the row.
         self.forgotten_time = 0
 
     def load(self, records: Iterable[tuple[bytes, bytes]]) -> None:
@@ -110,7 +110,9 @@ class TransactionRecords:
         return []
 
     def _vote(self, prefix: bytes, vote: log_pb2.TransactionVote, hybrid_time: int) -> list[CommittedWrite]:
-        """Record a vote, and return the writes that it commits. Leaders never log a second vote, and it is ignored."""
+        """Record a vote, and return the writes that it commits. A second vote, which no leader should log, is
+        ignored.
+        """
         transaction_id, choice = vote.id, vote.answer.vote
         if transaction_id in self.known:
             return []
@@ -123,7 +125,7 @@ class TransactionRecords:
             return []
         if choice == data_pb2.VOTE_APPLIED:
             self._keep_token(vote, hybrid_time)
-        # A copy, because other parts of the state may still read the entry.
+        # Strip a copy of the vote, because other parts of the state may still read the entry.
         stored = log_pb2.TransactionRow(vote=vote)
         self._strip(stored.vote)
         self._close(prefix, transaction_id, stored.SerializeToString(), hybrid_time)
@@ -152,9 +154,7 @@ class TransactionRecords:
 
     @staticmethod
     def _strip(vote: log_pb2.TransactionVote) -> None:
-        """Remove the writes and checks from the vote of a transaction that has ended. No request needs them any
-        more.
-        """
+        """Remove the writes and checks from the vote of an ended transaction, which no longer needs them."""
         vote.ClearField("writes")
         vote.ClearField("checks")
 
@@ -175,7 +175,9 @@ class TransactionRecords:
         self._store.put(_OUTBOX, prefix + keyspace.transaction_key(transaction_id), stored)
 
     def _forget(self, prefix: bytes, oldest_kept: int) -> None:
-        """Evict the oldest closed transactions by whole entries, as the order within an entry is lost at a restart."""
+        """Evict the oldest closed transactions. Those closed by one entry go together, as a restart loses their
+        order.
+        """
         while self._closed and (self._closed[0][0] < oldest_kept or len(self.known) - len(self.unfinished) > ROWS_MAX):
             for transaction_id in self._closed.popleft()[1]:
                 self.known.remove(transaction_id)
@@ -198,7 +200,7 @@ class TransactionRecords:
     def _delete_buckets(self, oldest_kept: int) -> None:
         store, lineage = self._store, self._lineage
         section = tokens_section(lineage.rows_prefix)
-        # The store does not show the buckets that are only in the batch.
+        # Add `_buckets` below, because the store does not show buckets that are only in the batch.
         stored = {keyspace.last_number(head) for head in heads_in(partial(store.scan, _OUTBOX), section)}
         for bucket in sorted(stored | self._buckets):
             if bucket < oldest_kept:

@@ -1,6 +1,6 @@
 """Adds membership data to a node's reports and, on the catalog's leader, proposes node changes and moves.
 
-Invariant: the leader proposes one plan at a time, so every plan starts from a catalog that includes the previous one.
+Invariant: the leader proposes one plan at a time, so every plan starts from a catalog that includes the previous plan.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Starts a node that is not in cluster.yaml: joins the cluster on the first start, and checks it on later ones.
+"""Starts a node that is not in cluster.yaml: joins the cluster at the first start, and verifies membership later.
 
-Called by node.process.configuration before the store is opened. Invariant: everything that can be checked locally is
-checked before the node asks to join, so that a failed start leaves no node in the catalog.
+Called before the store is opened. Invariant: all local checks run before the node asks to join, so that a failed start
+leaves no node in the catalog.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from wire.tls_roles import NODE
 JOIN_TIMEOUT_S: Final = 20.0
 DEFAULT_PORT: Final = 7101
 DEFAULT_METRICS_PORT: Final = 7201
-# The other sections are for routers, and some contain secrets.
+# The settings sections sent to a joining node. The others are for routers, and some contain secrets.
 _SHARED_SECTIONS: Final = {
     *("cluster", "nodes", "routers", "partitions", "replication", "durability", "storage", "timeouts", "limits"),
     *("background", "membership", "streams", "security", "fault_injection", "logging", "capacity", "splits"),
@@ -51,7 +51,6 @@ class Enrollment:
 
 
 def shared_settings(settings: ClusterSettings) -> bytes:
-    """The settings that are sent to a joining node."""
     return settings.model_dump_json(include=_SHARED_SECTIONS, indent=1).encode()
 
 
@@ -171,7 +170,7 @@ def _updated(record: NodeRecord | None, options: argparse.Namespace, cluster_id:
         if options.config is not None and cluster_id != record.cluster_id:
             raise JoinFailed(f"{options.data} belongs to cluster {record.cluster_id}, not to {cluster_id}")
     else:
-        # The node has no data yet, so it may still join any cluster. The id that it requested may have been rejected.
+        # The node has no data yet, so it may still join any cluster. Clear the id, which may have been rejected.
         record = dataclasses.replace(record, cluster_id=cluster_id, id="")
     names = ("id", "az", "host", "port", "metrics_port", "listen_host")
     record = dataclasses.replace(record, **{name: value for name in names if (value := getattr(options, name))})

@@ -1,7 +1,7 @@
 """Keeps a founding node that has lost its data from acting as if it were new (docs/decisions/0036).
 
-Such a node could vote twice in a term. Two of them would found a second cluster, whose log entries have the same terms
-and indexes as those on the third node. Each founder therefore gives its first data directory a random id, and nodes
+Such a node could vote twice in a term. Two such nodes would found a second cluster, whose log entries have the same
+terms and indexes as the third node's. Each founder therefore gives its first data directory a random id, and nodes
 exchange all known ids before any other message. Nodes that disagree about an id refuse each other's streams.
 
 The ids are stored in META `directories`, as a JSON object keyed by node.
@@ -30,7 +30,7 @@ from wire.levels import DIRECTORY_IDS_LEVEL, storage_format
 from wire.tls_roles import NODE
 
 _KEY: Final = b"directories"
-# A founder that does not respond delays a restart by this long. The ids are compared again when the two connect.
+# An unresponsive founder delays a restart by this long. Its ids are compared later, when it connects.
 RESTART_TIMEOUT_S: Final = 0.5
 
 
@@ -39,13 +39,13 @@ def stored_directories(store: StoreReader) -> dict[str, int]:
 
 
 def identify_directory(store: Store, node_id: str, number: int, *, is_new: bool) -> None:
-    """Give a founder's claimed store the id `number`, unless it has an id or the node has ever lost data.
+    """Give a founder's data directory the id `number`, unless it has an id or the node has ever lost data.
 
-    A store of an earlier version gets its id at the first start after the upgrade has finished.
+    A directory from an earlier release gets its id at the first start after the upgrade has finished.
     """
     ids, identity = stored_directories(store), identity_in(store) or {}
     is_due = is_new or identity["format"] >= storage_format(DIRECTORY_IDS_LEVEL)
-    # Losing data marks every possible group, and the marks of groups that are not here stay.
+    # A data loss marks every possible group id, and an unused id keeps its mark forever.
     has_lost_data = read_mark(store, PARTITIONS_MAX) is not None
     if is_due and node_id not in ids and not has_lost_data:
         store.put(Family.META, _KEY, orjson.dumps(ids | {node_id: number}))
@@ -83,9 +83,10 @@ class FirstDirectories:
         self.ids = stored_directories(store)
 
     def compare(self, peer: str, ids: Mapping[str, int]) -> str:
-        """Adopt a connecting peer's directory ids, or return why it is refused. Stops this node if its own id differs.
+        """Adopt a connecting peer's directory ids. Return why the peer is refused, or an empty string.
 
-        New ids are added to the batch before the peer's messages, so they are on disk no later than its log entries.
+        Stops the process if the peer knows this node by another id. New ids enter the batch before the peer's messages
+        are handled, so they are on disk no later than the peer's log entries.
         """
         if differing := _differing(self.ids, ids):
             if self._node_id in differing:
@@ -123,7 +124,7 @@ async def check_first_start(settings: ClusterSettings, node_id: str, cluster_id:
 
 
 async def check_restart(settings: ClusterSettings, node_id: str, cluster_id: str, store: StoreReader) -> None:
-    """Raises DataMismatch if the other founders run a different cluster, whose routers must not see this data."""
+    """Raise DataMismatch if the other founders run a different cluster, whose routers must not see this data."""
     if known := stored_directories(store):
         for status in await _founder_statuses(settings, node_id, cluster_id, RESTART_TIMEOUT_S):
             if differing := _differing(known, status.first_directories):

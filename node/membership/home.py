@@ -39,7 +39,7 @@ class NodeRecord:
     stage: Stage = "joining"
     cluster_id: str
     disk_id: str
-    # Empty until the cluster has assigned one, unless the user chose it.
+    # Chosen by the user, or else empty until the cluster has assigned an id.
     id: str
     az: str
     host: str
@@ -51,7 +51,7 @@ class NodeRecord:
 def removal_mark(folder: Path) -> Path:
     """Return the path of the file that marks a founding node as removed from its cluster.
 
-    It is next to the data directory, so that the node does not found the cluster again if its data is deleted.
+    The file is outside the data directory, so that a node whose data is deleted does not found the cluster again.
     """
     return folder.with_name(f"{folder.name}.removed")
 
@@ -87,7 +87,7 @@ class NodeDataDirectory:
             write_atomically(self.path / REMEMBERED_FILE, directory + "\n")
 
     def clear_store(self) -> None:
-        """Delete the store of a removed node. All its partitions have three replicas on other nodes."""
+        """Delete the store of a removed node. Each of its former partitions has three replicas on other nodes."""
         if self.store.exists():
             shutil.rmtree(self.store)
         rebuild_begun(self.store)

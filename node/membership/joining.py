@@ -72,7 +72,7 @@ async def describe(
 async def join(
     node: catalog_pb2.Node, cluster_id: str, seeds: Sequence[str], open_channel: OpenChannel = UnaryChannel
 ) -> catalog_pb2.Catalog:
-    """Retry until the catalog lists the node, and return the cluster's layout. Raises JoinFailed if it is rejected."""
+    """Retry until the catalog lists the node, and return the cluster's layout. Raises JoinFailed on a rejection."""
     request = data_pb2.JoinRequest(node=node, cluster_id=cluster_id, level=LEVEL)
     layout = catalog_pb2.Catalog()
     while True:

@@ -21,7 +21,7 @@ from wire.levels import MEMBERSHIP_LEVEL, STALLED_MOVES_LEVEL
 _STEP_MAX_S: Final = 2.0
 # A silent node that is being removed anyway is declared lost after this time.
 LEAVING_TIMEOUT_S: Final = 5.0
-# Nodes report sizes and free space only after they see a change in the catalog. New moves wait this long for them.
+# Nodes report sizes and free space only once their catalog shows pending moves. Planning waits this long for them.
 SIZES_TIMEOUT_S: Final = 2.0
 # A copy is cancelled when the receiver has less free space than this, because a full disk would stop the node.
 RESERVE_BYTES: Final = 256 << 20
@@ -41,7 +41,7 @@ class Planner:
     def commands(
         self, catalog: pb.Catalog, reports: Iterable[data_pb2.NodeReport], connected: Set[str], now: float
     ) -> list[pb.CatalogCommand]:
-        """Return the commands to propose next, given the recent reports and the nodes that this one is connected to."""
+        """Return the commands to propose next. `connected` holds this node and the peers that it is connected to."""
         step_s = 0.0 if self._planned_at is None else min(_STEP_MAX_S, now - self._planned_at)
         self._planned_at = now
         if catalog.level < MEMBERSHIP_LEVEL:
@@ -79,7 +79,7 @@ class Planner:
 
     def _losses(self, catalog: pb.Catalog) -> list[pb.ChangeNode]:
         present = [node for node in catalog.nodes if not node.lost]
-        # Many silent nodes suggest a network failure. Copying their data would only add load to the others.
+        # Many silent nodes suggest a network failure. Re-replicating their data would only add load to the rest.
         is_outage = nodes.is_outage([node for node in present if node.id in self._silent_s], len(present))
         timeout_s = math.inf if is_outage else self._replace_after_s
         return [
@@ -115,7 +115,7 @@ def _disk_changes(
 ) -> Iterator[pb.ChangeNode]:
     """Yield the changes that mark nodes as full or not full.
 
-    A copy needs more free space to start than to continue, so that a cancelled one does not restart immediately.
+    A copy needs more free space to start than to continue, so that a cancelled copy does not restart immediately.
     """
     receivers = balance.receivers(catalog)
     to_start = 2 * RESERVE_BYTES + max(sizes.values(), default=0)
@@ -125,7 +125,7 @@ def _disk_changes(
             if is_full != node.full:
                 yield pb.ChangeNode(node_id=node.id, change=pb.MARK_NODE_FULL if is_full else pb.MARK_NODE_NOT_FULL)
         elif node.full and not balance.has_work(catalog):
-            # Nodes have stopped reporting their disks, so the mark would become outdated.
+            # Nodes report their disks only while moves are pending, so the mark would become outdated.
             yield pb.ChangeNode(node_id=node.id, change=pb.MARK_NODE_NOT_FULL)
 
 

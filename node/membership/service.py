@@ -32,7 +32,7 @@ class MembershipService:
         self._commit = commit
 
     async def join(self, request: data_pb2.JoinRequest, context: Context) -> data_pb2.NodeReply:
-        """Add a node. Its id is in the reply's layout, next to its disk id."""
+        """Add a node. The caller finds its assigned id in the reply's layout, by its disk id."""
         if request.cluster_id != self._cluster_id:
             reason = f"the node belongs to cluster {request.cluster_id}, but this is cluster {self._cluster_id}"
             return data_pb2.NodeReply(reason=reason)
@@ -41,7 +41,7 @@ class MembershipService:
         return await self._apply(catalog_pb2.CatalogCommand(add_node=catalog_pb2.AddNode(node=request.node)), context)
 
     async def set_node(self, request: catalog_pb2.ChangeNode, context: Context) -> data_pb2.NodeReply:
-        """Start to drain or remove a node, or cancel that."""
+        """Start draining or removing a node, or return it to service."""
         if request.change not in (catalog_pb2.DRAIN_NODE, catalog_pb2.REMOVE_NODE, catalog_pb2.RESUME_NODE):
             return data_pb2.NodeReply(reason="a node can only be drained, removed or resumed")
         return await self._apply(catalog_pb2.CatalogCommand(change_node=request), context)
@@ -56,6 +56,6 @@ class MembershipService:
         if not (reason := refusal(catalog, command)):
             await self._commit(command, context)
             catalog = self._host.catalog or catalog
-            # A concurrent command may have been applied first. If ours took effect, it is still valid now.
+            # A concurrent command may have been applied first. If this command took effect, it still passes the check.
             reason = refusal(catalog, command)
         return data_pb2.NodeReply(accepted=not reason, reason=reason, layout=nodes.layout_of(catalog))

@@ -16,9 +16,10 @@ from wire import data_pb2
 
 # Much longer than an election, or than the wait before a snapshot is sent again.
 STALL_S: Final = 30.0
-# A copy may restart this often, for example under a new leader. After that, only passing its best position counts.
+# A copy may restart this many times, for example under a new leader. After that, it counts as progressing only once it
+# passes its best position so far.
 RESTARTS_MAX: Final = 5
-# A repair that has stalled on every possible node tries them all again after this time.
+# If a repair has stalled on every candidate node, all candidates are tried again after this time.
 RETRY_S: Final = 300.0
 # A snapshot chunk can exceed its size limit by one row.
 _ROW_BYTES_MAX: Final = 1 << 20
@@ -31,7 +32,6 @@ def stall_timeout_s(settings: ReplicationSettings) -> float:
 
 
 def describe(group: RaftReplica, partition: pb.Partition) -> data_pb2.LedPartition:
-    """Return the move progress that a partition's leader reports."""
     led = data_pb2.LedPartition(partition=partition.id)
     if not partition.target_replicas:
         return led
@@ -51,7 +51,7 @@ class _Position(NamedTuple):
 
     membership_index: int
     follows_log: bool
-    # The bytes copied, or minus the entries that the learner lacks. Merely keeping up with writes is no progress.
+    # The bytes copied, or the learner's lag in entries as a negative number. A constant lag is not progress.
     amount: int
 
     @staticmethod
@@ -65,7 +65,7 @@ class _Position(NamedTuple):
 class _Move:
     target: tuple[str, ...]
     is_stalled: bool
-    # The target nodes of this move and of the partition's directly preceding moves.
+    # The target nodes of this move and of the stalled or retargeted moves that it replaced.
     tried: set[str] = field(default_factory=set)
     best: _Position | None = None
     last: _Position | None = None
@@ -119,5 +119,7 @@ class StallWatch:
         return commands
 
     def failed_receivers(self) -> dict[int, set[str]]:
-        """By partition, the nodes tried so far, for each move whose new replica has not responded to its leader."""
+        """For each move whose new replica has not responded to its leader, return the nodes tried so far, by
+        partition.
+        """
         return {one: move.tried for one, move in self._moves.items() if move.waited_s >= self._timeout_s}

@@ -1,1 +1,1 @@
-"""The metrics and reports that are read from a node on request."""
+"""The metrics and reports that a node produces on request."""

@@ -1,6 +1,6 @@
 """The metrics that are read from a node's replicas during a scrape. Counters are in node.base.counters.
 
-A scrape runs in its own thread, which must not touch the groups, so the event loop reads the values for it.
+A scrape runs in its own thread, which must not touch the groups, so the event loop reads the values on its behalf.
 """
 
 from __future__ import annotations
@@ -113,7 +113,6 @@ def _leads_catalog(host: NodeHost) -> bool:
 
 
 def read_layout(catalog: catalog_pb2.Catalog) -> Families:
-    """Return the metrics for node states, the number of partitions, splits and moves."""
     states = GaugeMetricFamily(
         "trizone_cluster_node_state",
         "1 for the current state of each node (catalog leader only)",
@@ -195,7 +194,9 @@ class HostCollector(Collector):
         self._call_soon_threadsafe = call_soon_threadsafe
 
     def collect(self) -> Iterable[CounterMetricFamily | GaugeMetricFamily]:
-        """Collect the gauges from the scrape's thread. Returns none if the event loop does not respond in time."""
+        """Collect the gauges, in the scrape's thread. The result is empty if the event loop does not respond in
+        time.
+        """
         found: concurrent.futures.Future[Families] = concurrent.futures.Future()
 
         def read() -> None:

@@ -55,8 +55,6 @@ class StoreProperties(Protocol):
 
 
 class StoreCollector(Collector):
-    """A Prometheus collector for one RocksDB database. It runs in the scrape's thread."""
-
     def __init__(self, store: StoreProperties) -> None:
         self._store = store
 

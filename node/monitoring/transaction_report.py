@@ -32,7 +32,6 @@ class OpenVote(NamedTuple):
 
 
 def open_votes(host: NodeHost) -> list[OpenVote]:
-    """Return the open votes of all partitions that this node leads."""
     now_ms = host.hybrid_clock.reading() >> 16
     votes = [
         (partition, row.vote)
@@ -51,7 +50,7 @@ class _Places:
         self._tables = {table.table_id: table for table in catalog.tables} if catalog is not None else {}
 
     def may_exist(self, table_id: int) -> bool:
-        """Return False for a deleted table, whose items are of no interest and can no longer be named."""
+        """Return False for a deleted table. Its items are left out of the report, as their names are unknown."""
         return table_id in self._tables or not self._tables
 
     def of_table(self, table_id: int) -> data_pb2.ItemPlace:
@@ -67,7 +66,7 @@ class _Places:
             try:
                 place.key_json = orjson.dumps(key_schema_of(table).key_of_item_key(key))
             except ValueError:
-                # Fall back to the raw bytes, which are most useful for debugging when they are not a valid key.
+                # The key is invalid, so report only its raw bytes, for debugging.
                 place.key_json = b""
         return place
 

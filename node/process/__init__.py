@@ -1,1 +1,1 @@
-"""The node as a process: configuration, start-up, wiring, gRPC services and the event loop."""
+"""The node as a process: configuration, startup, wiring, gRPC services and the event loop."""

@@ -51,7 +51,7 @@ class StartOptions:
     rebuild: bool = False
     # A description of the damage, if the store was found damaged during this start.
     damage: str = ""
-    # Whether it leaves the cluster when it is stopped.
+    # Whether the node leaves the cluster when it is stopped.
     leaves: bool = False
     # None for a founding node.
     enrollment: Enrollment | None = None
@@ -175,11 +175,10 @@ def _certificates_path(options: argparse.Namespace, settings: ClusterSettings | 
 
 
 def memory_plan(start: StartOptions) -> MemoryPlan:
-    """Divide the memory available to this process among its parts."""
     settings = start.settings
     processes = settings.processes_on(start.node.host) + (start.enrollment is not None)
     memory_bytes = settings.limits.node_memory_bytes or process_memory_bytes(processes)
-    # All groups may be catching up the same follower at once, so their windows must fit into one link's queue.
+    # All groups may be catching up one follower at once, so their append windows must fit in one link's queue.
     window_bytes = max(MIB // 4, min(8 * MIB, QUEUED_BYTES_MAX // (2 * (settings.partitions.count + 1))))
     planned = plan(memory_bytes, settings, window_bytes)
     log.info("memory_planned", memory_bytes=memory_bytes, **dataclasses.asdict(planned))

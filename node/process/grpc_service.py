@@ -65,8 +65,9 @@ class NodeService:
         settings_json: bytes = b"",
         first_directories: Mapping[str, int] | None = None,
     ) -> None:
-        """With `faults`, router streams and reports pass through fault injection. `damage` describes any damage to the
-        store found at startup. `settings_json` holds the settings that are sent to joining nodes.
+        """If `faults` is given, router streams and reports pass through fault injection.
+
+        `damage` describes store damage found at startup. `settings_json` is sent to joining nodes.
         """
         self._host = host
         self._tables = tables
@@ -133,7 +134,7 @@ class NodeService:
             await context.abort(grpc.StatusCode.FAILED_PRECONDITION, too_old)
         if first.hello.cluster_id != self._cluster_id:
             log.error("router_of_another_cluster", router=first.hello.router_id, cluster=first.hello.cluster_id)
-            # Identify this node, but do not reveal the cluster id that would get the router accepted.
+            # Identify this node, but hide the cluster id, which would let the router connect.
             node_hello.cluster_id = "another"
             yield data_pb2.NodeFrame(hello=node_hello)
             return
@@ -298,7 +299,6 @@ class NodeService:
     async def transactions(
         self, _request: data_pb2.TransactionsRequest, _context: grpc.aio.ServicerContext[Any, Any]
     ) -> data_pb2.TransactionsReply:
-        """Report on the transactions in the partitions that this node leads."""
         return transaction_report.report(self._host, self._cluster_id)
 
     async def transfer(
@@ -373,7 +373,7 @@ class NodeService:
     async def finish_upgrade(
         self, request: data_pb2.FinishUpgradeRequest, context: grpc.aio.ServicerContext[Any, Any]
     ) -> data_pb2.FinishUpgradeReply:
-        """Raise the cluster level to that of this release, if every node and router supports it."""
+        """Raise the cluster level to this release's level, if every node and router supports it."""
         catalog = self._host.catalog
         if not self._leads_catalog() or catalog is None:
             return data_pb2.FinishUpgradeReply(accepted=False, leader=self._catalog_leader())
@@ -406,7 +406,9 @@ class NodeService:
             await context.abort(grpc.StatusCode.UNAVAILABLE, "leadership was lost during the request")
 
     async def _until_served(self, version: int) -> None:
-        """Wait until every live node and router has catalog `version`, but at most SERVED_S, as one may die."""
+        """Wait until every live node and router has catalog `version`. Give up after SERVED_S, in case a process
+        died.
+        """
         for _ in range(int(SERVED_S / _STEP_S)):
             if self._tables.served_version() >= version:
                 return
@@ -418,7 +420,8 @@ class NodeService:
         return self._tables.take_report(request)
 
 
-# The timeouts for an operator's leadership transfer and for a catalog to reach every node, and their polling interval.
+# The timeout for an operator's leadership transfer, the timeout for a catalog to reach every node, and the poll
+# interval.
 TRANSFER_S = 1.0
 SERVED_S = 2.0
 _STEP_S = 0.02

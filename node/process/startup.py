@@ -33,12 +33,12 @@ log = logs.get_logger()
 
 
 def run_or_rebuild(start: StartOptions) -> None:
-    """Run the node until it is stopped. If its store is damaged, restart it with an empty one."""
+    """Run the node until it is stopped. If its store is damaged, restart the node with an empty store."""
     if removal_mark(start.folder).exists():
         log.warning("node_removed", reason="this node is no longer part of the cluster")
         return
     try:
-        # Check the keys first, because a node without its key must not even set a damaged store aside.
+        # Check the keys first, because a node without its root key must change nothing, not even a damaged store.
         check_store_keys(start.folder, open_root_key(start.settings.security.root_key_file))
         if noted := noted_damage(start.folder):
             raise StoreDamaged(noted)
@@ -108,7 +108,7 @@ def _close_damaged(store: RocksStore) -> None:
 
 
 def _rebuild(start: StartOptions, error: BaseException) -> None:
-    """Keep the damaged store for diagnosis and restart with an empty one, if the settings allow it."""
+    """Keep the damaged store for diagnosis and restart with an empty store, if the settings allow it."""
     log.error("store_damaged", folder=str(start.folder), reason=str(error))
     note_damage(start.folder, str(error))
     if start.damage:
@@ -127,10 +127,10 @@ def _rebuild(start: StartOptions, error: BaseException) -> None:
 
 
 def _restart(damage: str) -> NoReturn:
-    """Replace this process with a new one that has the same pid, because the old store may still be open in this one.
+    """Re-execute this process under the same pid, because the old store may still be open.
 
-    RocksDB closes only when its last iterator and column family are released, and a failed call may still hold one.
-    Until then it keeps the path locked and continues to write its files there, which would corrupt the new store.
+    RocksDB closes only when its last iterator and column family are released, and a failed call may still hold a
+    reference. Until then RocksDB keeps the path locked and writes files there, which would corrupt the new store.
     """
     sys.stdout.flush()
     sys.stderr.flush()

@@ -67,14 +67,15 @@ from wire.metrics_port import serve_metrics
 
 log = logs.get_logger()
 
-# Log entries and request ids are long-lived. Collect in small batches: scanning 50,000 at once blocks the loop 20 ms.
+# Log entries and request ids are long-lived. Collect in small batches: scanning 50,000 objects blocks the loop for 20
+# ms.
 _GC_THRESHOLDS = (2000, 1, 10_000)
 
 
 def stop_now(error: BaseException, folder: Path | None = None) -> None:
     """Exit immediately, without writing or sending anything more, because an invariant broke or the disk failed.
 
-    Damage to the store is recorded in `folder`, because the next start might not read the damaged part.
+    Damage to the store is recorded in `folder`, because the next start might not detect it.
     """
     try:
         if isinstance(error, RootKeyUnavailable | DataMismatch):
@@ -121,8 +122,6 @@ def _claim(start: StartOptions, store: RocksStore, partitions: dict[int, tuple[s
 
 
 class NodeProcess:
-    """Builds and connects the parts of one node process."""
-
     def __init__(self, start: StartOptions, store: RocksStore, keys: StoreKeys, memory: MemoryPlan) -> None:
         settings, node = start.settings, start.node
         clock: Clock = SystemClock()
@@ -148,7 +147,7 @@ class NodeProcess:
         self.stop = functools.partial(stop_now, folder=start.folder)
         self.host = self._create_host(host_settings(start, memory, partitions), encrypted, clock)
         self._directories = FirstDirectories(node.id, self.host.settings.founders, encrypted, self.stop)
-        # From here on, callers could mistake damage for the failure of one request, so the store stops the process.
+        # From here on, damage stops the process. Callers could otherwise mistake it for one failed request.
         store.on_damage = encrypted.on_damage = self.stop
 
         self._clock, self._stopping = clock, asyncio.Event()
@@ -205,7 +204,7 @@ class NodeProcess:
                 stop_process=self.stop,
             )
         except Exception:
-            # The loop's thread would keep the process from exiting.
+            # Do not leave the sync thread running.
             self.loop.close()
             raise
 

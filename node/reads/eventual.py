@@ -1,7 +1,7 @@
 """Serves the eventually consistent reads of one partition from the local replica.
 
-Most reads are served immediately. A read waits if a write to its item is already in this replica's log, or about to be
-appended, but not applied yet. Otherwise a client that just got the response to its own write could miss that write.
+Most reads are served immediately. A read waits if this replica has received, but not yet applied, a write to the same
+item. Otherwise a client that just got the response to its own write could miss that write.
 
 Invariant: a read sends no message to other nodes and waits at most WAIT_S_MAX, so it succeeds even without a quorum.
 """
@@ -25,7 +25,7 @@ _STREAM_KINDS: Final = frozenset((data_pb2.STREAM_READ, data_pb2.BASE_READ, data
 # A commit takes a few milliseconds, or a hundred on a busy machine. After this long the read returns stale data. The
 # limit is shorter than the time after which a router tries the next replica.
 WAIT_S_MAX = 0.2
-# Beyond this number, further reads are served without waiting.
+# Once this many reads are waiting, further reads are served immediately.
 READS_WAITING_MAX = 1024
 
 
@@ -34,7 +34,7 @@ class _Waiting(NamedTuple):
 
     session: RouterSession
     operation: data_pb2.Operation
-    log_index: int  # 0 if it waits for no entry
+    log_index: int  # 0 if the read waits for no entry
     feed: int  # the feed's number in node.indexing.incoming, or 0
 
 
@@ -47,12 +47,11 @@ class EventualReads:
         self._incoming_feeds = incoming_feeds
         self._range_slices = range_slices
         self._waiting: list[_Waiting] = []
-        # When all waiting reads are served regardless. Infinite until the end of the first turn with a waiting read.
+        # When the waiting reads time out and are served anyway. It is set at the end of their first turn.
         self._deadline = math.inf
 
     @property
     def next_event_at(self) -> float:
-        """The monotonic time at which waiting reads need a turn, even if nothing is applied."""
         return self._deadline
 
     def arrive(self, session: RouterSession, operation: data_pb2.Operation) -> bool:
@@ -130,7 +129,7 @@ class EventualReads:
 def _key_part(operation: data_pb2.Operation) -> bytes:
     """Return the bytes to search for in unapplied writes: the item's key, or the hash of a query's partition key.
 
-    For a scan this is only the hash at which it starts, so a scan does not wait for the writes in its range.
+    For a scan, the result is only the first hash, so a scan does not wait for the writes in its range.
     """
     if operation.kind == _RANGE_EVENTUAL:
         return operation.range.start[:PARTITION_HASH_BYTES]

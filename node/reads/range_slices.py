@@ -1,11 +1,11 @@
 """Schedules range reads in short slices, so that they share the event loop with other work.
 
-An eventually consistent read is added on arrival, and a strongly consistent one after its read barrier. The first slice
-runs immediately if the current callback has budget left. Longer reads continue round-robin in later callbacks. Filters
-and items that are too expensive for one slice are evaluated in a thread, between two slices.
+An eventually consistent read is added on arrival, and a strongly consistent read after its read barrier. The first
+slice runs immediately if the current callback has budget left. Longer reads continue round-robin in later callbacks.
+Filters and items that are too expensive for one slice are evaluated in a thread, between two slices.
 
 Invariants: no callback does much more than CALLBACK_UNITS of work or takes much longer than CALLBACK_S. The number of
-reads is bounded; further ones are rejected as OVERLOADED, and the router retries. A read holds no items before its
+reads is bounded; excess reads are rejected as OVERLOADED, and the router retries. A read holds no items before its
 first slice. Nothing is read for a router that has disconnected, is not consuming its responses or has timed out.
 """
 
@@ -41,13 +41,11 @@ READ_S_MAX: Final = 3.0
 READS_WAITING_MAX: Final = 1024
 # The limit on reads that have started, if memory allows that many. Each holds up to a page of items.
 READS_OPEN_MAX: Final = 128
-# A stream page or base page is read in a single slice, because its rows are not decoded.
+# The cost per row of a stream page or base page. Such a page is read in one slice, as its rows are not decoded.
 _UNITS_PER_STREAM_ROW: Final = 4
 
 
 class _Read:
-    """A range read in progress, with the session that gets its response."""
-
     __slots__ = ("arrived_s", "error", "operation", "reader", "rows", "session")
 
     def __init__(self, rows: Rows, session: RouterSession, operation: data_pb2.Operation, arrived_s: float) -> None:
@@ -85,7 +83,6 @@ class RangeSlices:
 
     @property
     def in_flight(self) -> int:
-        """The number of reads that have no response yet."""
         return len(self._waiting) + len(self._open) + len(self._in_thread)
 
     def read(self, rows: Rows, session: RouterSession, operation: data_pb2.Operation) -> None:
@@ -100,7 +97,7 @@ class RangeSlices:
         self._call_back()
 
     def run(self) -> None:
-        """Spend one callback's budget. New reads go first, as most are short, but half is reserved for started ones."""
+        """Spend one callback's budget. New reads go first, as most are short, but started reads get at least half."""
         self._is_called_back = False
         self._units_left, self._seconds_left = CALLBACK_UNITS, CALLBACK_S
         waiting, opened = self._waiting, self._open
@@ -137,7 +134,7 @@ class RangeSlices:
             self._wants_callback()
 
     def _give_slice(self, read: _Read, reserved: float = 0.0) -> None:
-        """Run one slice of a read, leaving the fraction `reserved` of the budget, then respond or requeue it."""
+        """Run one slice of a read, leaving the fraction `reserved` of the budget. Then respond, or requeue the read."""
         session, operation = read.session, read.operation
         if session.closed:
             return
@@ -178,7 +175,7 @@ class RangeSlices:
         if operation.kind in (data_pb2.BASE_READ, data_pb2.VERSIONS_READ):
             read_rows = read_base_page if operation.kind == data_pb2.BASE_READ else read_versioned_page
             base = read_rows(read.rows, operation.table_id, data_pb2.BaseRead.FromString(operation.item))
-            # A replica that has not applied a split yet would return outdated rows of the child too.
+            # A replica that has not applied a split yet would include outdated rows of the child.
             if base is None or operation.splits > read.rows.lineage.splits:
                 read.session.refuse(operation.id, data_pb2.UNAVAILABLE)
             else:

@@ -1,7 +1,7 @@
 """The internal session through which a node deletes expired items in its own partitions.
 
-It takes the place of a router's session, so that a TTL deletion follows the same path as every other write. Invariant:
-each operation gets exactly one response.
+It stands in for a router's session, so that a TTL deletion follows the same path as every other write. Invariant: each
+operation gets exactly one response.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The internal session for operations that the leaders of other partitions send to this partition.
 
-It takes the place of a router's session, so that these operations follow the same path as all others. Invariant: each
-operation gets one response, addressed to its sender. The response may be lost, because senders retry.
+It stands in for a router's session, so that these operations follow the same path as all others. Invariant: each
+operation gets one response, addressed to its sender. Losing a response is harmless, because senders retry.
 """
 
 from __future__ import annotations

@@ -27,7 +27,7 @@ FRAME_ITEM_BYTES_MAX: Final = 1024 * 1024
 LARGE_FRAME_BYTES_MAX: Final = 256 * 1024
 # Once this many bytes of items are queued for a router, its further operations are rejected as OVERLOADED.
 QUEUED_BYTES_MAX: Final = 32 * 1024 * 1024
-# Once this many bytes are queued, reads of large items are deferred. It is enough to keep a router busy.
+# Once this many bytes are queued, which is enough to keep a router busy, reads of large items are deferred.
 WAITING_BYTES_MAX: Final = 8 * 1024 * 1024
 # A read that was deferred for this long is rejected, because the router has timed out.
 HELD_S_MAX: Final = 3.0
@@ -53,8 +53,6 @@ class HeldRead(NamedTuple):
 
 
 class _LargeFrame:
-    """A frame of large responses, with the size of their items."""
-
     __slots__ = ("frame", "size")
 
     def __init__(self) -> None:
@@ -70,10 +68,11 @@ class RouterSession:
         """`memory` is the node's shared budget. If it is omitted, the session gets a budget of its own."""
         self.router_id = ""
         self.az = ""
-        # The router's process, and the number of this stream among its streams to this node. Empty if not sent.
+        # The router's process id, and this stream's number among that process's streams to this node. Empty if not
+        # sent.
         self.process_id = b""
         self.stream = 0
-        # The same process has opened a newer stream. Late operations on this one must not run after that one's.
+        # Set once the router has opened a newer stream. Late operations on this stream must then be dropped.
         self.is_outdated = False
         self.catalog_version = 0
         # The highest cluster level that the router supports (wire.levels).
@@ -90,11 +89,10 @@ class RouterSession:
         self.queued_bytes = 0
         self._full_frames: deque[tuple[data_pb2.NodeFrame, int]] = deque()
         self._large: deque[_LargeFrame] = deque()
-        # Frames of small and of large responses alternate.
         self._large_is_next = False
         self._held: deque[HeldRead] = deque()
         self._memory = MemoryBudget(QUEUED_BYTES_MAX) if memory is None else memory
-        # The bytes charged to `_memory` for large responses, and the part of them in the frame being written.
+        # The bytes charged to `_memory` for large responses, and how many of them are in the frame being sent.
         self._counted_bytes = self._leaving_bytes = 0
         # When the router's most recent operations arrived, in monotonic seconds.
         self.arrived_at = 0.0
@@ -138,7 +136,6 @@ class RouterSession:
             self._note_dirty(self)
 
     def respond(self, operation_id: int, status: data_pb2.ResultStatus, item: bytes = b"") -> None:
-        """Queue a response that has only a status and, optionally, an item."""
         self.in_flight -= 1
         if item:
             size = len(item)
@@ -160,7 +157,7 @@ class RouterSession:
 
     @property
     def _has_room(self) -> bool:
-        """Whether a large response may be queued. An empty queue always accepts one, even if memory is short."""
+        """Whether a large response may be queued. An empty queue always accepts it, even if memory is short."""
         return not self.queued_bytes or (
             self.queued_bytes < WAITING_BYTES_MAX and self._memory.has_capacity(LARGE_BYTES_MIN)
         )
@@ -253,9 +250,9 @@ class RouterSession:
             self.ready.set()
 
     def take_frame(self) -> data_pb2.NodeFrame:
-        """Return the next frame to send, which may be empty. `ready` stays set while there are more.
+        """Return the next frame to send, which may be empty. `ready` stays set while there are more frames.
 
-        Small and large responses alternate, each kind in order. The previously returned frame must have been sent.
+        Frames of small and large responses alternate. The previously returned frame must have been sent.
         """
         self._counted_bytes -= self._leaving_bytes
         self._memory.take(-self._leaving_bytes)
@@ -287,8 +284,8 @@ class RouterSession:
 def mark_outdated(sessions: Iterable[RouterSession], newest: RouterSession) -> None:
     """Mark the older streams of the router process that opened `newest` as outdated.
 
-    The router retries writes on the new stream. If the original then arrived on an old stream, it could be applied
-    after the retry's response had reported that the write did not happen.
+    The router retries writes on the new stream. If the original write then arrived on an old stream, it could be
+    applied after the retry's response had reported that the write did not happen.
     """
     for other in sessions:
         if newest.process_id and other.process_id == newest.process_id:

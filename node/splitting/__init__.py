@@ -1,1 +1,1 @@
-"""Partition splits on a node: when they happen, how the leader proposes them, and how the new group starts."""
+"""Decides when partitions split, starts the planned splits, and reports finished splits to the catalog."""

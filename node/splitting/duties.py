@@ -1,7 +1,7 @@
-"""A node's routine part in splits: it starts those that the catalog plans, and reports those that have happened.
+"""Starts the splits that the catalog has planned, and reports the splits that have happened.
 
 Driven by node.background.tables. Invariant: everything is derived from the catalog and from applied entries, so a new
-leader continues where the old one stopped.
+leader continues where its predecessor stopped.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ def next_split(
     catalog: catalog_pb2.Catalog, partition: catalog_pb2.Partition, lineage: Lineage
 ) -> log_pb2.Split | None:
     """Return the first split of a partition that is in the catalog but not in the partition's log."""
-    # The catalog has such a child only if all replicas have lost the end of their logs (replication.raft.recovery).
+    # The catalog lists an unapplied child only if all replicas lost their log tails (replication.raft.recovery).
     wanted = [(one.id, one.first_hash) for one in catalog.partitions if one.parent == partition.id]
     for child, first_hash in [*wanted, (partition.split.child, partition.split.first_hash)]:
         if child and lineage.can_split_at(first_hash):
@@ -29,7 +29,6 @@ def next_split(
 
 
 def unrecorded(catalog: catalog_pb2.Catalog | None, partition_id: int, lineage: Lineage) -> list[catalog_pb2.SetSplit]:
-    """Return the splits of a partition that the catalog has not recorded yet."""
     return [
         catalog_pb2.SetSplit(
             parent=partition_id,
@@ -56,8 +55,8 @@ def split_commands(
 def unconfirmed_child(host: NodeHost, parent_id: int) -> int:
     """Return the id of a child that is not known to have committed an entry, or 0.
 
-    The parent's members must not change while there is one. A voter that has not applied the split would otherwise
-    delete the child's rows together with the parent.
+    The parent's members must not change while such a child exists. A voter that has not applied the split would
+    otherwise delete the child's rows together with the parent.
     """
     parent, catalog = host.replicas[parent_id], host.catalog or catalog_pb2.Catalog()
     leader = parent.leadership.split if parent.leadership is not None else None
@@ -66,9 +65,9 @@ def unconfirmed_child(host: NodeHost, parent_id: int) -> int:
     for split in parent.state.lineage.record.children:
         group, record = host.replicas.groups.get(split.child), find(catalog, split.child)
         is_confirmed = (
-            set(parent.group.membership.members) != set(split.voters)  # checked by an earlier membership change
+            set(parent.group.membership.members) != set(split.voters)  # an earlier move confirmed the child
             or (group is not None and group.commit_index > split.index)
-            or (record is not None and record.generation > 1)  # it has committed a move of its own
+            or (record is not None and record.generation > 1)  # the child has committed a move
         )
         if not is_confirmed:
             return split.child
@@ -86,7 +85,7 @@ def start_splits(host: NodeHost, catalog: catalog_pb2.Catalog, now: float) -> No
             and (partition.split.child or partition.id in parents)
         ):
             split = next_split(catalog, partition, replica.state.lineage)
-            # Halfway through a move, two of three voters can be in one zone. The child would stay like that.
+            # In mid-move, two of three voters can be in one zone, and the child would inherit that placement.
             if split is not None and set(replica.group.membership.voters) == set(partition.replicas):
                 replica.leadership.split.start(split, now)
                 host.wake(partition.id)

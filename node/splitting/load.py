@@ -20,7 +20,7 @@ from wire.operation_kinds import KEYED
 
 # The minimum stride, which is the average number of operations per sample.
 STRIDE_MIN: Final = 4
-# The stride is chosen to give this many samples per period, and doubles after each such number of samples.
+# The stride is chosen to give this many samples per period. Within a period, it doubles each time this many are taken.
 SAMPLES_PER_PERIOD: Final = 256
 # The number of samples kept per partition.
 SAMPLES_MAX: Final = 1024
@@ -35,9 +35,9 @@ class PartitionLoad:
     operations_per_s: float = 0.0
     # As a percentage of one core.
     cpu_percent: float = 0.0
-    # How often the partition had split when this was measured.
+    # The partition's number of splits when this was measured.
     splits: int = 0
-    # For how long `cpu_percent` has been above the threshold, and the latest samples of that time.
+    # How long `cpu_percent` has been above the threshold, and the latest samples since then.
     hot_s: float = 0.0
     samples: deque[Sample] = field(default_factory=lambda: deque(maxlen=SAMPLES_MAX))
 
@@ -45,7 +45,7 @@ class PartitionLoad:
 class LoadMeter:
     def __init__(self, hot_cpu_percent: float) -> None:
         self._hot_cpu_percent = hot_cpu_percent
-        # The caller subtracts the size of each frame, and calls `sample` when the result is negative.
+        # The caller subtracts each frame's number of operations, and calls `sample` when the result is negative.
         self.countdown = 0
         self._stride = STRIDE_MIN
         self._random = random.Random(0)
@@ -88,16 +88,16 @@ class LoadMeter:
             is_transaction = kind in (data_pb2.TRANSACT, data_pb2.READ_TOGETHER, data_pb2.READ_COLOCATED)
             if is_transaction and (actions := data_pb2.Transaction.FromString(body).actions):
                 action = self._random.choice(actions)
-                # The weight also stands for the second round, whose operations have no key.
+                # The extra 1 accounts for the second round, whose operations have no key.
                 return action.partition or partition, action.key, len(actions) + 1
         except DecodeError:
             pass  # the host rejects a malformed operation
         return partition, b"", 1
 
     def end_period(self, period_s: float, cpu_s: float, led: Mapping[int, int], followed_entries: int) -> None:
-        """Divide the node's CPU time in proportion to operations. Each entry applied as a follower counts as one.
+        """Attribute the node's CPU time to partitions, in proportion to their operations.
 
-        `led` has the number of splits of each partition that the node leads.
+        An entry applied as a follower counts as one operation. `led` maps each led partition to its number of splits.
         """
         samples = self._samples
         counts = {partition: sum(weight for _, weight in own) for partition, own in samples.items()}

@@ -1,6 +1,6 @@
 """Samples the hashes that a partition stores, weighted by size. Pure.
 
-A large partition is estimated from the first and last keys of its table files. A small one is counted row by row,
+A large partition is estimated from the first and last keys of its table files. A small partition is counted row by row,
 because most of it may be in a memtable, which exposes no key range.
 """
 

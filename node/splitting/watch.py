@@ -30,10 +30,10 @@ from wire import data_pb2
 from wire.levels import SPLITS_LEVEL
 
 PERIOD_S: Final = 2.0
-# Sizes are checked as often as a partition could reach the limit at this rate.
+# Sizes are checked often enough for a partition that grows at this rate.
 GROWTH_BYTES_PER_S: Final = 256 << 20
 SIZE_INTERVAL_S_MAX: Final = 60.0
-# With a limit below this, a partition is counted row by row, unless its files have more bytes or rows.
+# A partition is counted row by row if the split size and its files are below these limits. Otherwise it is estimated.
 COUNTED_BYTES_MAX: Final = 64 << 20
 COUNTED_ROWS_MAX: Final = 500_000
 # A row count pauses each time it has read this many rows or bytes.
@@ -69,7 +69,7 @@ class SplitWatch:
         self._applied: dict[int, int] = {}
         self._measured: dict[int, _Measured] = {}
         self._wanted: list[pb.SplitPartition] = []
-        # The estimated sizes for the status, when they were estimated, and how often each partition had split by then.
+        # The sizes shown in the status, when they were estimated, and each partition's number of splits at that time.
         self._shown_bytes: dict[int, int] = {}
         self._shown_at = -math.inf
         self._shown_splits: dict[int, int] = {}
@@ -113,7 +113,7 @@ class SplitWatch:
                 status.operations_per_s, status.cpu_percent = load.operations_per_s, load.cpu_percent
 
     def _may_split(self, group_id: int) -> bool:
-        """Whether this node leads the partition, its catalog has all of its splits, and another one is allowed."""
+        """Whether this node leads the partition, the catalog lists all its splits, and another split is allowed."""
         host, catalog = self._host, self._host.catalog
         replica = host.replicas.get(group_id)
         return (
@@ -164,7 +164,7 @@ class SplitWatch:
             is_current = measured is not None and measured.applied_index == self._applied.get(group_id)
             if not is_current and self._may_split(group_id):
                 sizes = sizes or self._sizes()
-                # Any one partition may own everything in the memtables.
+                # The memtables cannot be attributed, so assume that this partition owns all of their contents.
                 memtable_bytes = sum(size.memtable_bytes for size in sizes.values())
                 if await self._measure(store, group_id, sizes.get(group_id, Size()), memtable_bytes):
                     sizes = None  # partitions may have split during the count

@@ -18,13 +18,14 @@ from node.storage.rocks import RocksStore
 from replication.ports import Family
 from runtime.files import free_bytes, total_bytes
 
-# A node that stops has to wait for the step in progress. A scan keeps the files that steps replace until it ends.
+# Steps are kept small because a stopping node waits for the running step. An open scan pins the files that steps
+# replace.
 STEP_BYTES: Final = 256 * MIB
-# For the manifest, the next log file and the writes that arrive during a step.
+# Extra space for the manifest, the next log file and the writes that arrive during a step.
 MARGIN_BYTES: Final = 4 * MIB
-# More than a table file adds to the key and value of a row.
+# An upper bound on what a table file stores per row besides the key and value.
 _ROW_OVERHEAD_BYTES: Final = 32
-# After measuring a family that does not fit, wait this many times as long before measuring it again.
+# If a family's live rows do not fit, wait this many times the duration of the measurement before measuring again.
 _MEASURE_PAUSE: Final = 50
 
 
@@ -34,7 +35,7 @@ def table_bytes(store: RocksStore, *families: Family) -> int:
 
 
 def memtable_bytes(store: RocksStore) -> int:
-    """Return the memtables' size, capped at the bytes written because RocksDB counts 1 MiB for a family's first row."""
+    """Return the memtables' size. It is capped at the bytes written, as RocksDB counts 1 MiB for a first row."""
     counted_bytes = sum(int(store.property_text(one, "cur-size-all-mem-tables") or 0) for one in Family)
     return min(counted_bytes, store.written_bytes)
 
@@ -103,7 +104,7 @@ class Compactor:
         return True
 
     async def _step(self, family: Family, start: bytes, end: bytes, *, rewrites_all: bool) -> str:
-        """Compact a range, or return the shortage that prevents it."""
+        """Compact a range and return "", or return the disk shortage that prevents the compaction."""
         async with self._one_step:
             output_bytes = await self._output_bytes(family)
             if not (shortage := self._space.shortage(self._flush_bytes() + output_bytes)):
@@ -114,7 +115,7 @@ class Compactor:
         return memtable_bytes(self._store) + MARGIN_BYTES
 
     async def _output_bytes(self, family: Family) -> int:
-        """Estimate the most that a step can write. Fresh SST files span all keys, so any step may rewrite them all."""
+        """Estimate the most that a step can write. New SST files span all keys, so any step may rewrite every file."""
         input_bytes = min(table_bytes(self._store, family), COMPACTION_BYTES_MAX)
         available_bytes, began_at = self._space.share_bytes() - self._flush_bytes(), self._monotonic()
         if not 0 < available_bytes < input_bytes or began_at < self._measure_at[family]:

@@ -1,8 +1,8 @@
 """Classifies errors as damage or not, from RocksDB's status text and the system's error numbers. Pure.
 
 rocksdict exposes a status only as text: `Corruption: ...` or `IO error: <operation>: <file>: <system message>`,
-possibly nested. Invariants: a store whose data is permanently unreadable counts as damaged, or its node would crash at
-every start. A store that is only temporarily inaccessible does not, or a full disk would cause it to be set aside.
+possibly nested. Invariants: permanently unreadable data counts as damage, because the node would otherwise crash at
+every start. A temporary failure is not damage, because a full disk must not cause a store to be set aside.
 """
 
 from __future__ import annotations

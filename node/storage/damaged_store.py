@@ -44,8 +44,8 @@ def note_damage(folder: Path, reason: str) -> None:
 def noted_damage(folder: Path) -> str:
     """Return the damage that an earlier process recorded, or an empty string.
 
-    Raises StoreError if the marker is unreadable for a reason other than a bad disk, such as permissions. An intact
-    store must not be set aside for that.
+    Raises StoreError if the marker is unreadable for a reason other than a bad disk, such as permissions, because the
+    store may then be intact and must not be set aside.
     """
     try:
         return (folder / _MARK).read_text(encoding="utf-8", errors="replace").strip() or "damaged"

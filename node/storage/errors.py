@@ -1,6 +1,6 @@
 """The exceptions of all store implementations. Pure.
 
-Invariant: a store that has raised one is not used any more. Its contents are unknown until it is reopened.
+Invariant: a store that has raised StoreError is not used again. Its contents are unknown until it is reopened.
 """
 
 from __future__ import annotations

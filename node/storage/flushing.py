@@ -1,8 +1,8 @@
 """Schedules a store's memtable flushes in time slots, one slot for each availability zone. Pure.
 
 The replicas of a partition get the same writes, so by default RocksDB would flush and compact on all three nodes in the
-same second. No quorum would be fast then, and writes would take seconds. Invariant: the replicas of a partition are in
-different zones, so their slots never overlap. A store that fills up before its slot comes flushes anyway, at a size
+same second. Every quorum would then be slow, and writes would take seconds. Invariant: the replicas of a partition are
+in different zones, so their slots never overlap. A store that fills up before its slot comes flushes anyway, at a size
 that differs for each zone.
 
 The slots follow the wall clock, so nodes need no coordination, even after a restart. Clock skew only costs speed.
@@ -13,7 +13,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 SLOT_MS = 4_000
-# A flush takes a second or two, so one that starts later in its slot would overlap the next slot.
+# A flush must start this early in its slot. It takes a second or two, and would otherwise overlap the next slot.
 BEGIN_WITHIN_MS = 2_000
 # Flush thresholds in write-ahead log bytes, about half of which are items, as multiples of `storage.memtable_bytes`.
 IN_SLOT_FROM = 0.75
@@ -33,8 +33,8 @@ class FlushSlots:
     def sized_for(self, stored_bytes: int) -> FlushSlots:
         """Return the schedule for a store with `stored_bytes` in its table files. A small store flushes earlier.
 
-        Log files are recycled from the second flush on, and a sync that overwrites takes half as long as one that
-        appends. Compactions rewrite the stored data, so the flush size grows with it.
+        Early flushes help because log files are recycled from the second flush on, which halves the time of a sync. The
+        flush size grows with the stored data, because compactions have to rewrite that data.
         """
         return replace(self, memtable_bytes=min(self.memtable_bytes, max(SMALLEST_MEMTABLE_BYTES, stored_bytes)))
 
@@ -49,5 +49,4 @@ class FlushSlots:
 
 
 def slots_of_zone(zone: str, zones: set[str], memtable_bytes: int) -> FlushSlots:
-    """Return the flush schedule for a node in `zone`, which is one of the cluster's `zones`."""
     return FlushSlots(memtable_bytes, sorted(zones).index(zone), len(zones))

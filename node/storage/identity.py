@@ -1,7 +1,7 @@
 """Checks that a data directory belongs to this node and cluster, before any replica sends a message.
 
 Invariant: a directory belongs to one node of one cluster, and a group's initial members never change. With two
-different initial memberships, one group could elect two leaders. Later changes are recorded in the group's log.
+different initial memberships, one group could elect two leaders. Later membership changes are in the group's log.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ STORAGE_FORMAT = storage_format(LEVEL)
 # without a membership record uses the initial placement, a catalog without a level is at level 0, and missing
 # transaction or stream records mean that there were none.
 READABLE_FORMATS = (2, 3, 4, *STORAGE_FORMATS.values())
-# The format that every release in a rolling upgrade can read. It rises later, together with the cluster level.
+# The format of a new store, which every release in a rolling upgrade can read. `raise_format` raises it later.
 _FIRST_FORMAT = storage_format(0)
 
 
@@ -56,9 +56,9 @@ def claim(
     A `rebuild_nonce` (64 random bits) means that the node has lost all its data. The write that claims the empty store
     then also marks its replicas, so that none votes before it is rebuilt. Every possible group is marked, because it is
     unknown which replicas had moved here. The mark of an absent group costs nothing, and applies if the group arrives
-    later. A store that is already marked is accepted as it is.
+    later. A store that already has such marks is left unchanged.
 
-    A `cut_nonce` means that the store has lost its latest writes. It is marked in the same way, but keeps its data.
+    A `cut_nonce` means that the store has lost its latest writes. Its groups are marked too, but keep their data.
 
     Raises DataMismatch with a message that explains the difference and the remedy.
     """

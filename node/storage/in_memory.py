@@ -55,7 +55,6 @@ class StateSums:
         self.sums[prefix] = self.sums.get(prefix, 0) ^ hash((int(family), key[length:], value))
 
     def of(self, prefix: bytes) -> int:
-        """Return the checksum of the pairs under `prefix`."""
         return self.sums.get(prefix, 0)
 
     def copy(self) -> StateSums:
@@ -68,7 +67,6 @@ class MemoryStore:
     """Implements replication.ports.Store in memory. `crash` simulates a power loss."""
 
     def __init__(self, sums: StateSums | None = None) -> None:
-        """If `sums` is given, every write updates it."""
         self.sums = sums
         # Simulates a full disk: every write fails while this is set.
         self.is_full = False
@@ -118,7 +116,7 @@ class MemoryStore:
         return True
 
     def _set(self, family: Family, key: bytes, value: bytes | None) -> bytes | None:
-        """Set a key, or delete it if `value` is None. Returns the previous value, or None."""
+        """Set a key, or delete it if `value` is None. Return the previous value."""
         data = self._families[family]
         old = data.get(key)
         if value is not None:
@@ -138,19 +136,15 @@ class MemoryStore:
         self.sync_first(len(self._unsynced))
 
     def sync_first(self, batches: int) -> None:
-        """Make the oldest `batches` unsynced batches durable, like a sync that started right after they were
-        written.
-        """
+        """Make the oldest `batches` unsynced batches durable."""
         del self._unsynced[:batches]
 
     @property
     def unsynced_batches(self) -> int:
-        """The number of written batches that a power loss could lose."""
         return len(self._unsynced)
 
     @property
     def unsynced_bytes(self) -> int:
-        """The number of journal bytes that a power loss could lose."""
         return sum(written.journal_bytes for written in self._unsynced)
 
     def batches_within(self, journal_bytes: int) -> int:

@@ -1,16 +1,16 @@
 """Detects gaps in a store's write-ahead log and manifest that RocksDB overlooks.
 
 Called by node.storage.rocks before it opens a store; nothing is written. A log that only lost its end leaves a state
-that the node once had. Three other losses do not, and RocksDB opens the store without an error after each:
+that the node once had. Three other losses leave an inconsistent state, yet RocksDB opens the store without an error:
 
 - During a flush there are two log files. The older one is lost or cut short, and the newer one is replayed.
 - Earlier releases flushed one column family at a time, and the log that the other families need to catch up is lost.
-- The manifest ends early, as it seems to when the length of a record is damaged. Later table files are forgotten, and
-  so are the logged writes of any column family that it no longer lists.
+- The manifest ends early, or seems to because a record's length is damaged. RocksDB then ignores the later table files,
+  and the logged writes of any column family that the manifest no longer lists.
 
 rocksdict does not expose how far each family is flushed, so this module reads the record headers of RocksDB's manifest
-and logs. Checksums are left to RocksDB. Its option `track_and_verify_wals_in_manifest` would find the first kind, but
-RocksDB 9.8 crashes when such a store is opened read-only without that option, as earlier releases do.
+and logs. Checksums are left to RocksDB. The option `track_and_verify_wals_in_manifest` would find the first kind of
+loss, but RocksDB 9.8 crashes when such a store is opened read-only without that option, as earlier releases do.
 """
 
 from __future__ import annotations
@@ -47,8 +47,8 @@ def find_gap(folder: Path) -> str:
 
 
 def find_lost_families(folder: Path, unlisted: set[str]) -> str:
-    """A description of the loss if the manifest of a used store lacks the column families `unlisted`; else empty."""
-    # A crash while the store is being created also leaves some unlisted, but nothing has been written at that point.
+    """Describe the loss if a store with data lacks the column families `unlisted` in its manifest, else return ""."""
+    # A crash while the store is being created also leaves families unlisted, but such a store has no data.
     files = (file for pattern in ("[0-9]*.log", "[0-9]*.sst") for file in folder.glob(pattern))
     if not unlisted or not any(file.stat().st_size for file in files):
         return ""
@@ -59,16 +59,16 @@ def _has_gap(folder: Path) -> bool:
     manifest = folder / (folder / "CURRENT").read_text().strip()
     manifest_number = int(manifest.name.rpartition("-")[2])
     values = _largest_values(manifest)
-    # Opening a store flushes its log one family at a time, and records that in a new manifest. Only the last of those
-    # records counts the manifest's own file number as used, and it is synced before CURRENT names the manifest.
-    # The initial manifest of a new store has no such record, but that store has no table files either.
+    # Opening a store flushes its log one family at a time, and writes a record for each into a new manifest. Only the
+    # last record raises the next file number above the manifest's own, and it is synced before CURRENT names the
+    # manifest. A new store's first manifest has no such record, but a new store has no table files either.
     if values[_NEXT_FILE] <= manifest_number and any(folder.glob("*.sst")):
         return True
     oldest, flushed = values[_OLDEST_NEEDED_LOG], values[_LAST_SEQUENCE]
-    # Some families have the writes of these logs in table files, and others do not.
+    # The logs whose writes are flushed for some column families but not for others.
     partly_flushed = range(oldest, values[_FLUSHED_BEFORE_LOG])
     logs = {int(log.stem): log for log in folder.glob("*.log") if log.stem.isdecimal() and int(log.stem) >= oldest}
-    # Only a flush sets `oldest` to the number of a real file. Opening a store sets it below that of the new manifest.
+    # Only a flush sets `oldest` to a real file's number. Opening a store sets it below the new manifest's number.
     if partly_flushed and oldest > manifest_number and oldest not in logs:
         return True
     logged = caught_up = 0
@@ -103,7 +103,7 @@ def _largest_values(manifest: Path) -> dict[int, int]:
 
 
 def _records(path: Path) -> Iterator[bytes]:
-    """Yield the complete records of a manifest or log, up to its end or the leftovers of a recycled file's last use."""
+    """Yield the complete records of a manifest or log. Stop at the leftover data in a recycled file."""
     record, is_recyclable = b"", False
     with path.open("rb") as file:
         while block := file.read(_BLOCK_BYTES):
@@ -128,7 +128,6 @@ def _records(path: Path) -> Iterator[bytes]:
 
 
 def _varint(record: bytes, position: int) -> tuple[int, int]:
-    """Decode the varint at `position`. Returns its value and the position after it."""
     value = shift = 0
     while True:
         byte = record[position]

@@ -80,7 +80,6 @@ class Applied(NamedTuple):
 
 
 def prefix(group_id: int, generation: int) -> bytes:
-    """Return the prefix of all physical keys of one generation of a group."""
     return _PREFIX.pack(group_id, generation)
 
 
@@ -99,22 +98,19 @@ def after(head: bytes) -> bytes:
 
 
 def item_key(table_id: int, key: bytes) -> bytes:
-    """Return the logical key of an item."""
     return _TABLE.pack(table_id) + key
 
 
 def without_table(logical_key: bytes) -> bytes:
-    """The item key in a logical key. It starts with the ring hash."""
+    """Strip the table id from a logical key. The result starts with the ring hash."""
     return logical_key[_TABLE.size :]
 
 
 def table_ids_of(item_keys: list[bytes]) -> set[int]:
-    """The tables that these logical item keys belong to."""
     return {_TABLE.unpack_from(key)[0] for key in item_keys}
 
 
 def table_range(table_id: int) -> tuple[bytes, bytes]:
-    """Return the range of logical keys of a table."""
     return _TABLE.pack(table_id), _TABLE.pack(table_id + 1)
 
 
@@ -123,7 +119,7 @@ def dropped_table_key(table_id: int) -> bytes:
 
 
 def encryption_mark_key(rows_id: int) -> bytes:
-    """Return the logical key of the mark that the rows of a table, index or region outbox are encrypted."""
+    """Return the logical key of the encryption mark of a table, index or region outbox."""
     return ENCRYPTION_MARK + _TABLE.pack(rows_id)
 
 
@@ -161,7 +157,6 @@ def outbox_key(target: int, sequence: int) -> bytes:
 
 
 def decode_outbox_key(logical_key: bytes) -> tuple[int, int]:
-    """Return the target partition and the sequence number in an outbox key."""
     _, target, sequence = _OUTBOX.unpack(logical_key)
     return target, sequence
 
@@ -191,7 +186,7 @@ def stream_row_key(stream_id: int, position: int) -> bytes:
 
 
 def may_be_deferred(history_value: bytes) -> bool:
-    """Whether a HISTORY value is a row that another replica at the same applied index may have only in its log."""
+    """Whether a HISTORY value is a deferrable row, which another replica may not have stored yet."""
     return bool(history_value) and history_value[0] == INDEXED_ROW_VERSION
 
 
@@ -205,7 +200,6 @@ def last_number(key: bytes) -> int:
 
 
 def applied_key(group_id: int) -> bytes:
-    """Return the META key of a group's applied record."""
     return b"a" + struct.pack(">I", group_id)
 
 

@@ -1,7 +1,7 @@
 """Opens a store's files through symlinks, so that inspecting it changes nothing, and finds the holder of its lock.
 
 Invariant: the store's directory is only read. Whatever RocksDB or rocksdict writes (a configuration, a log or a
-repaired manifest) goes into the temporary directory, and is deleted with the links.
+repaired manifest) goes into a temporary directory, and is deleted with the links.
 """
 
 from __future__ import annotations
@@ -55,9 +55,9 @@ class LinkedFolder:
 
 
 def lock_holder(store: Path) -> int | None:
-    """Return the pid of the process that has the store open, 0 if that process is not visible, or None.
+    """Return the pid of the process that has the store open. 0 if that process is not visible, None if there is none.
 
-    This only queries the lock. Taking it even briefly could keep a node from starting.
+    This only queries the lock. Taking the lock even briefly could keep a node from starting.
     """
     try:
         handle = os.open(store / _LOCK, os.O_RDONLY | os.O_CLOEXEC)

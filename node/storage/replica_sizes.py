@@ -29,7 +29,7 @@ class Share(NamedTuple):
 
     @staticmethod
     def of(rows_prefix: bytes, first_hash: bytes, end: bytes) -> Share:
-        """An empty `end` is the end of the ring."""
+        """Build a Share from hashes in bytes. An empty `end` is the end of the ring."""
         return Share(rows_prefix, int.from_bytes(first_hash, "big"), int.from_bytes(end, "big") or RING_SIZE)
 
 
@@ -43,7 +43,7 @@ class Span(NamedTuple):
 
 @dataclass(slots=True)
 class Size:
-    # Both include stream records. `stored_bytes` is the compressed size in SST files.
+    # `keys` and `stored_bytes` include stream records. `stored_bytes` is the compressed size in SST files.
     keys: int = 0
     stored_bytes: int = 0
     # The items and index entries in table files.
@@ -60,7 +60,7 @@ class Size:
 class Disk(NamedTuple):
     """Functions that measure a node's disk. The defaults describe an empty disk of unlimited size."""
 
-    # The sizes of the given groups, which must be all data groups of the node.
+    # Returns the sizes of the given groups. It must be given all data groups of the node.
     sizes: Callable[[Mapping[int, Share]], dict[int, Size]] = lambda _: {}
     free_bytes: Callable[[], int] = lambda: UNLIMITED_BYTES
 
@@ -104,7 +104,7 @@ def _by_width(shares: Mapping[int, Share]) -> Iterator[tuple[int, int, int, floa
 
 
 def _parts(file: TableFile, shares: Mapping[int, Share]) -> Iterator[tuple[int, int, int, float]]:
-    """The groups that may have rows in a file, each with its range of hashes there and its fraction of the file."""
+    """Yield (group id, first hash, end hash, fraction of the file) for each group that may have rows in `file`."""
     low, high = file.first_key[:_PREFIX], file.last_key[:_PREFIX]
     sharing = {group_id: share for group_id, share in shares.items() if low <= share.rows_prefix <= high}
     if file.first_key[:_HEAD] != file.last_key[:_HEAD] or file.first_key[_PREFIX:_HEAD] == keyspace.OWN_RECORDS:
@@ -119,7 +119,7 @@ def _parts(file: TableFile, shares: Mapping[int, Share]) -> Iterator[tuple[int, 
 
 
 def estimate(store: FileStore, shares: Mapping[int, Share]) -> dict[int, Size]:
-    """Estimate each group's size. The outbox is excluded, because its short-lived rows would count after deletion."""
+    """Estimate each group's size. OUTBOX is excluded, because its short-lived rows stay in files after deletion."""
     sizes, described = {group_id: Size() for group_id in shares}, store.table_files()
     for file in files_of(store, Family.DATA, described):
         for group_id, first, end, fraction in _parts(file, shares):

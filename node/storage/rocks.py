@@ -5,10 +5,11 @@ them, though not for get, put and write. Invariant: every write goes through the
 families are flushed together, so the state after a crash is always a prefix of the batches.
 
 RocksDB treats a damaged record in the middle of the write-ahead log as its end, and silently drops the synced writes
-after it. So each sync records its position (node.storage.sync_mark), and a store that opens with less is damaged.
+after it. So each sync records its position (node.storage.sync_mark), and a store that opens below it is damaged.
 
-This module works around bugs in rocksdict 0.3.29: its iterators ignore snapshots, the lower bound sets the upper one,
-and the upper bound dangles. A plain iterator without bounds is a consistent view as of its creation.
+This module works around three bugs in rocksdict 0.3.29: iterators ignore snapshots, setting a lower bound sets the
+upper bound, and the upper bound is a dangling pointer. An iterator without bounds is a consistent view as of its
+creation.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ from replication.ports import Family, FrozenScan
 from runtime.clock import SystemClock
 from runtime.system.files import flush_drive
 
-# HISTORY uses the default column family, because earlier releases cannot open a store that has an additional one.
+# HISTORY uses the default column family, because earlier releases cannot open a store with an unknown family.
 _NAMES: Final = {
     Family.LOG: "log",
     Family.DATA: "data",
@@ -44,13 +45,13 @@ _NAMES: Final = {
 }
 
 # Put flushed items into the block cache. Otherwise the first read of each block after a load would block the event loop
-# on a file, and on the disk if the page cache has dropped it. The log is excluded, because it is rarely read and would
-# evict the items. rocksdict can set this option only by name, on an open family.
+# on a file read, or even on the disk. The log is excluded, because it is rarely read and would evict the items.
+# rocksdict can set this option only by name, on an open family.
 _CACHE_WHAT_IS_FLUSHED: Final = {"block_based_table_factory": "{prepopulate_block_cache=kFlushOnly;}"}
 
 # The number of flushed files that trigger a compaction. DATA keeps RocksDB's default of four. Most rows of these
-# families are deleted within seconds, and a compaction rewrites all that remain, which is ten times the size of four
-# small flushes. A scan reads every such file, so the families that are read more often get lower numbers.
+# families are deleted within seconds, but a compaction rewrites all remaining rows, about ten times the size of four
+# small flushes. A scan reads every flushed file, so the families that are read more often get lower numbers.
 _FILES_BEFORE_COMPACTION: Final = {"log": 32, "meta": 32, "outbox": 16, "default": 12}
 
 # Once DATA is this many times the size of a memtable, its compaction trigger is raised to this many files, which saves
@@ -79,7 +80,7 @@ def _options(name: str, memtable_bytes: int, cache: rocksdict.Cache, wal_recycle
     options.set_max_manifest_file_size(MANIFEST_BYTES_MAX)
     blocks = rocksdict.BlockBasedOptions()
     blocks.set_block_cache(cache)
-    if name in ("data", "outbox"):  # the others are only scanned, or read at startup
+    if name in ("data", "outbox"):  # the other families are only scanned, or read at startup
         blocks.set_bloom_filter(10, False)
     blocks.set_cache_index_and_filter_blocks(True)
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(True)
@@ -166,7 +167,7 @@ class RocksStore(_RocksReader):
         if damage := _silent_damage(folder):
             raise StoreDamaged(damage)
         cache = rocksdict.Cache(block_cache_bytes)
-        # Opening a store rewrites its log, which would destroy the evidence in a damaged one.
+        # Keep the log files, because opening a store rewrites them, which would destroy any evidence of damage.
         logs = KeptLogs(folder)
         try:
             self._mark = SyncedMark(folder)
@@ -179,7 +180,7 @@ class RocksStore(_RocksReader):
                 _options("default", memtable_bytes, cache, wal_recycle_files),
                 {name: _options(name, memtable_bytes, cache, wal_recycle_files) for name in _NAMES.values()},
             )
-            # What was recovered counts as durable, but the last process may have been killed before it synced.
+            # The recovered data is treated as durable, but the last process may have been killed before it synced.
             flush_drive(folder)
         except Exception as error:
             self._mark.close()
