@@ -29,7 +29,7 @@ export interface Options {
 
 /** In force until it is healed or disposed of, or the test ends. */
 export interface Fault extends AsyncDisposable {
-  /** The node, zone, region or table. That of `failoverAfterWrite` is empty until the fault is healed. */
+  /** The node, zone, region or table. For `failoverAfterWrite`, it is empty until the fault is healed. */
   readonly target: string;
   /** Ends the fault, and waits until the cluster has recovered. */
   heal(): Promise<void>;
@@ -77,7 +77,7 @@ export interface RequestRule extends Scope {
 
 /** An entry of the request log, as `trizone requests --json` prints it. Items and keys are DynamoDB JSON. */
 export interface LoggedRequest {
-  /** One line for people. */
+  /** A human-readable summary on one line. */
   text: string;
   operation: string;
   tables: string[];

@@ -19,7 +19,7 @@ const { checkReport, readSeed } = require("./seed.js");
 const REPORTED_REQUESTS_MAX = 10;
 const ITEM_CHARACTERS_MAX = 1000;
 
-/** JSON leaves some characters unescaped that a terminal obeys. @param {object} item */
+/** Also escapes the terminal control characters that JSON leaves unescaped. @param {object} item */
 function itemText(item) {
   const text = JSON.stringify(item).replace(/\p{C}/gu, (one) => `\\u{${one.codePointAt(0)?.toString(16)}}`);
   if (text === "{}") return "no item";
@@ -126,7 +126,7 @@ class Session {
   }
 
   /**
-   * Replaces an own cluster that is beyond repair.
+   * Replaces a cluster that this plugin started, if it is beyond repair.
    * @param {any} error @param {string | string[]} [seed] @param {Record<string, string>} [parameters]
    */
   async #replace(error, seed, parameters) {
