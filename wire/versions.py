@@ -1,8 +1,7 @@
 """The versions of items in a global table. In every region, the highest version wins.
 
 The layout is hybrid time(8) | offset among the writes at that time(2) | id of the writing member(8), so that versions
-compare as bytes. Time 0 marks an item written before the outbox's horizon (node.machine.region_outbox), or before the
-journal of a strongly consistent table began.
+compare as bytes. Time 0 occurs only for an item without a stored version (RegionOutbox.implied_version).
 """
 
 from __future__ import annotations

@@ -12,9 +12,7 @@ class H2State(H2Connection):
 
     @property
     def open_inbound_streams(self) -> int:
-        """The stream count, capped so that h2 keeps the connection open at the limit. The caller resets extra
-        streams.
-        """
+        """The stream count, capped so that h2 does not close the connection. The caller resets extra streams."""
         return min(super().open_inbound_streams, self.local_settings.max_concurrent_streams - 1)
 
     def take_content_length(self, stream_id: int) -> int:

@@ -158,9 +158,7 @@ class PipeServer:
         self._bytes_max_by_path[path] = bytes_max
 
     def add_insecure_port(self, address: str) -> int:
-        """Bind `host:port` and return the port. Named after grpc.aio's method, but TLS still applies. Raises
-        OSError.
-        """
+        """Bind `host:port` and return the port. The name is grpc.aio's, but TLS still applies. Raises OSError."""
         host, _, port = address.rpartition(":")
         family = socket.AF_INET6 if host.startswith("[") else socket.AF_INET
         bound = socket.create_server(
