@@ -12,11 +12,7 @@ _NEED_OVERHEAD_BYTES: Final = 400
 
 
 class Recording:
-    """A bounded set of needs. When nearly full, it omits the condition keys of new needs. When full, it drops new
-    needs.
-
-    `has_dropped_context` and `has_overflowed` report these two cases.
-    """
+    """A bounded set of needs. New needs lose their condition keys when it is nearly full, and are dropped when full."""
 
     def __init__(self, bytes_max: int = BYTES_MAX) -> None:
         self.has_overflowed = False

@@ -68,9 +68,7 @@ class PeerService:
         await self._node.accept(PipeLink(frames))
 
     async def _status(self, _request: DaxAdminRequest, _context: object) -> DaxStatus:
-        """Return the status without checking the cluster id. The reply has the id, so the caller can detect a
-        mismatch.
-        """
+        """Return the status to any caller. It includes the cluster id, so that the caller can detect a mismatch."""
         return self.status()
 
     async def _flush(self, request: DaxAdminRequest, _context: object) -> DaxStatus:

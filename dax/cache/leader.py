@@ -61,9 +61,7 @@ class Leader:
                 link.close()
 
     async def resign(self) -> None:
-        """After `run` has ended, record a resignation, so the successor need not wait for the lease. Raises
-        DynamoError.
-        """
+        """Resign after `run` has ended, so that the successor need not wait for the lease. Raises DynamoError."""
         record, now_s = await self._store.read(), self._now_s()
         if record.epoch == self._epoch and now_s >= self._starts_s:
             is_settled = not self._coordinator.unsettled_keys() and now_s >= self._state.doubts.all_until_s

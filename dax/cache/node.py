@@ -117,9 +117,7 @@ class CacheNode:
 
     @asynccontextmanager
     async def reading(self, keys: Sequence[bytes], *, is_counted: bool = True) -> AsyncIterator[Reading]:
-        """Look up distinct keys, and afterwards cache what the caller has loaded. Raises only the block's own
-        errors.
-        """
+        """Look up distinct keys, and afterwards cache what the caller has loaded. Raises no errors of its own."""
         found, ticket = await self._look_up(keys)
         reading = Reading(found, [key for key in keys if key not in found])
         for key in keys if is_counted else ():

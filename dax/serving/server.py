@@ -55,9 +55,7 @@ class DaxServer:
         return len(self.connections) > len(self._unauthenticated)
 
     def admit(self, connection: DaxConnection) -> bool:
-        """Add a connection and return True, or False if full. To make space, the oldest unauthenticated one is
-        closed.
-        """
+        """Add a connection, evicting the oldest unauthenticated one if full. Returns False if there is no space."""
         if len(self.connections) >= self.connections_max:
             self.count_drop("connections_max")
             if not self._unauthenticated:

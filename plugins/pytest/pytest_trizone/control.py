@@ -48,9 +48,7 @@ class Server:
 
     @contextmanager
     def request(self, method: str, path: str, body: bytes | None = None) -> Iterator[HTTPResponse]:
-        """Send a request and yield its response. The connection stays open until the block ends. Raises
-        TrizoneError.
-        """
+        """Send a request and yield its response, which is readable until the block ends. Raises TrizoneError."""
         __tracebackhide__ = True
         url, headers = self._url, {"Content-Type": "application/json", "Keep-Alive": "true"}
         if url.password is not None:

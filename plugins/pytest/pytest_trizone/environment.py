@@ -41,9 +41,7 @@ class Overlay:
         return changed | repeated
 
     def close(self) -> None:
-        """Restore the variables that still have this overlay's value. Call it again if other code re-sets such
-        values.
-        """
+        """Restore the variables that still have this overlay's value. Call it again if those values are put back."""
         self._attributes.pop("setdefault", None)
         for name, value in self._values.items():
             if value != self._earlier[name] and _get(name) == value:
