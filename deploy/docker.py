@@ -56,7 +56,6 @@ def run(
 
 
 def docker(*arguments: str, timeout_s: float = CALL_TIMEOUT_S, merged: bool = False) -> str:
-    """Run `docker` with these arguments and return its output. Raises EngineError."""
     return run(["docker", *arguments], timeout_s=timeout_s, merged=merged)
 
 
@@ -72,9 +71,7 @@ def reason_without_engine(which: Which = shutil.which) -> str:
 
 
 def compose_command(which: Which = shutil.which) -> tuple[str, ...]:
-    """Return `docker compose` if that plugin is installed, or else `docker-compose`. Raises EngineError if neither
-    is.
-    """
+    """Return the installed command, `docker compose` or else `docker-compose`. Raises EngineError without either."""
     try:
         docker("compose", "version", timeout_s=PROBE_TIMEOUT_S)
     except EngineError as error:
@@ -87,7 +84,7 @@ def compose_command(which: Which = shutil.which) -> tuple[str, ...]:
 
 
 def pull(name: str) -> None:
-    """Fetch an image from its registry. Raises EngineError, also when the environment forbids it."""
+    """Fetch an image from its registry. Raises EngineError if the pull fails or TRIZONE_PULL is 0."""
     if os.environ.get(PULL_VARIABLE) == "0":
         raise EngineError(f"{name} was not pulled: set {PULL_VARIABLE}=1 to allow it")
     docker("pull", "--quiet", name, timeout_s=PULL_TIMEOUT_S)

@@ -1,8 +1,8 @@
 """Starts a node in a container of a scaled Compose service: `python -m deploy.extra VOLUME OPTION...`.
 
-All containers of a service share its volume, so each locks one numbered directory in it and keeps its data there.
-Invariant: a directory that still holds a member of the cluster is taken before any other. Scaling the service up again
-therefore brings back the nodes whose containers were deleted before they could leave.
+All containers of a service share one volume, so each container locks a numbered directory there for its data.
+Directories that still hold a cluster member are chosen first. Scaling the service up again therefore restores the nodes
+whose containers were deleted before they could leave.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from node.membership.joining import JoinFailed
 
 
 def lock_directory(volume: Path, host: str) -> tuple[Path, int]:
-    """Choose a directory that no running container uses. It stays locked until the returned descriptor is closed."""
+    """Lock a directory that no running container uses. Closing the returned descriptor releases the lock."""
     known = sorted(path for path in volume.iterdir() if path.name.isdecimal())
     # This container's own node comes first, then other members, and then the directories of removed nodes.
     ranks: dict[Path, tuple[bool, bool]] = {}

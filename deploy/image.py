@@ -105,8 +105,7 @@ def _build(name: str, digest: str, base: str, wheels: Path | None, target: str) 
         for path in source_files():
             copy = context / path
             copy.parent.mkdir(parents=True, exist_ok=True)
-            # Do not copy file modes, which depend on the checkout's umask. Every user in the image must be able to
-            # read.
+            # Skip file modes, which depend on the checkout's umask. The files must be readable by every user.
             shutil.copyfile(ROOT / path, copy)
         for wheel in sorted(wheels.glob("*.whl")) if wheels is not None else ():
             shutil.copyfile(wheel, context / "deploy" / "wheelhouse" / wheel.name)
@@ -157,7 +156,6 @@ def ensure_base(say: Say, cache: Path) -> str:
 
 
 def archive_of(name: str, cache: Path) -> Path:
-    """Return the cache path of an image that is built from Debian packages."""
     return cache / f"{name.replace(':', '-')}.tar"
 
 

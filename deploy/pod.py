@@ -58,7 +58,7 @@ class Pod:
         return any(not removal_mark(self.config.parent / node.data_folder).exists() for node in listed)
 
     def join_options(self) -> dict[str, str]:
-        """The options of a pod that is not a founder. They follow those of the first pod of its StatefulSet."""
+        """The options with which a non-founding pod joins, derived from the first pod of its StatefulSet."""
         first = next((node for node in self.settings.nodes if node.id == f"{self.stateful_set}-0"), None)
         if first is None:
             raise PodError(f"cannot determine the AZ of {self.name}: {self.config} has no node {self.stateful_set}-0")
@@ -73,7 +73,6 @@ class Pod:
 
 
 def start_command(pod: Pod) -> list[str]:
-    """The command that runs the pod's node."""
     command = [sys.executable, "-m", "node", "--config", str(pod.config)]
     if pod.is_founder:
         return [*command, "--id", pod.name]

@@ -47,8 +47,6 @@ class Ports:
 
 @dataclass(frozen=True, slots=True)
 class Attachment:
-    """The connection of a container to one network."""
-
     service: str
     network: str
     aliases: tuple[str, ...]
@@ -61,9 +59,9 @@ class ExtraNode:
     # The service and the container's number, such as `extra-a-1`. The methods of Project accept it as a service.
     name: str
     az: str
-    # Its address in the catalog, which resolves only inside the project's networks.
+    # The node's address in the catalog, which resolves only inside the project's networks.
     address: str
-    # Its gRPC port on 127.0.0.1 of this machine. It changes when the container restarts.
+    # The node's gRPC port on 127.0.0.1 of this machine. It changes when the container restarts.
     port: int
 
 
@@ -125,7 +123,7 @@ class Project:
         up = ["up", "--detach", "--no-build", "--no-deps", "--no-recreate", *options, *services]
         self.compose(*up, timeout_s=SCALE_TIMEOUT_S)
         kept = before.keys() & self.containers().keys()
-        # The earlier records also cover networks that are disconnected now.
+        # Keep the old records of surviving containers, because they include networks that are disconnected now.
         self._attachments = [one for one in self._attachments if one.service in kept]
         self._attachments += [one for one in self._attached() if one.service not in kept]
 
@@ -144,7 +142,6 @@ class Project:
         raise EngineError(f"left behind by {self.name}: {', '.join(left)}")
 
     def left(self) -> list[str]:
-        """List the project's remaining containers, networks and volumes."""
         return [
             f"{kind} {name}"
             for kind, options in (("container", ["--all"]), ("network", []), ("volume", []))
@@ -192,7 +189,6 @@ class Project:
         docker("run", *options, self._environment["TRIZONE_IMAGE"], "sh", "-c", script, f'"id": "{node_id}"')
 
     def _documents(self) -> dict[str, Any]:
-        """The output of `docker inspect` for each container."""
         containers = self.containers()
         documents = json.loads(docker("container", "inspect", *containers.values())) if containers else []
         return dict(zip(containers, documents, strict=True))
@@ -205,11 +201,9 @@ class Project:
         return found
 
     def inspect(self, service: str, template: str) -> str:
-        """Return the output of `docker inspect --format TEMPLATE` for a service's container."""
         return docker("container", "inspect", "--format", template, self.container(service)).strip()
 
     def read_file(self, service: str, path: str) -> str:
-        """Read a text file inside a running container."""
         return docker("exec", self.container(service), "cat", path)
 
     def log_text(self, service: str) -> str:

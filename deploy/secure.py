@@ -27,7 +27,7 @@ DIRECTORY: Final = Path("/var/lib/trizone-security")
 
 
 def with_security(text: bytes, directory: Path) -> bytes:
-    """The text of a valid settings file, changed as `trizone up --secure` would change it."""
+    """Return the settings file `text` with the changes that `trizone up --secure` would make."""
     document = yaml.safe_load(text)
     document["security"] = (document.get("security") or {}) | {
         "encryption": "all",

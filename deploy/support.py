@@ -43,7 +43,6 @@ def published_image(service: str) -> str:
 
 
 def ensure_support_images(say: Say, cache: Path) -> SupportImages:
-    """Find, pull or build the image of each supporting service."""
     found = SupportImages({}, {})
     packaged = []
     for service in SERVICES:

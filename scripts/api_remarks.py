@@ -100,5 +100,4 @@ def _rejected_in(shape: Shape, path: str = "") -> Iterator[tuple[str, Any]]:
 
 
 def all_operations() -> frozenset[str]:
-    """Return the names of all operations of DynamoDB and DynamoDB Streams."""
     return operation_names() | operation_names("dynamodbstreams")

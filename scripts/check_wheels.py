@@ -41,7 +41,7 @@ def applies(requirement: Requirement, system: str, machine: str, minor: int) -> 
 
 
 def missing_wheels(pins: Sequence[Requirement], listings: Mapping[str, str]) -> Iterator[str]:
-    """A message for each pin and target without a wheel. `listings` has each package's page of the index."""
+    """Yield a message for each pin and target without a wheel. `listings` has each package's index page."""
     for pin in pins:
         exact = f"{pin.name}{pin.specifier}"
         version = re.escape(exact.partition("==")[2])

@@ -83,7 +83,6 @@ _DAX_REMARKS = {
 
 
 def state_of(operation: str) -> State:
-    """Return the value of an operation's Supported column."""
     if operation not in OPERATIONS.runs:
         return "not yet"
     return "partly" if _missing(operation) else "yes"

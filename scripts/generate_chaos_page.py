@@ -34,7 +34,6 @@ _STEP_S = 1.0
 
 
 def row(result: RunResult) -> str:
-    """Return the table row for a run."""
     ok, refused, not_sent, unknown = (
         sum(getattr(total, name) for total in result.totals) for name in ("ok", "failed", "not_sent", "unknown")
     )

@@ -20,7 +20,7 @@ from cli.main import COMMANDS
 PAGE = Path(__file__).resolve().parent.parent / "docs" / "reference" / "cli.md"
 NOTES = Path(__file__).with_name("cli_notes.md")
 LINE_CHARACTERS_MAX = 120
-# The notes begin with the page's introduction. Each such heading then starts the notes of one command.
+# Starts the notes of one command. The text before the first such heading is the page's introduction.
 _NOTES_HEADING = re.compile(r"^## `trizone (.+)`\n", re.MULTILINE)
 _EXAMPLE = "Example: "
 # Options that the introduction describes once, keyed by help text. Each command lists them only in its usage line.

@@ -147,7 +147,6 @@ def _target(letter: str, kind: str, legend: str, query: str) -> Json:
 
 
 def render_all() -> dict[str, str]:
-    """Return the contents of every dashboard file, by file name."""
     document = yaml.safe_load(SOURCE.read_text(encoding="utf-8"))
     return {f"{name}.json": json.dumps(render(name, document), indent=1) + "\n" for name in document["dashboards"]}
 

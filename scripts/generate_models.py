@@ -17,7 +17,7 @@ _PARTS: Final = ("member", "key", "value")
 
 
 def model_text(service: Service) -> str:
-    """JSON with the name of each operation's request shape, and one line for each shape that a request can contain."""
+    """Return JSON with the name of each operation's request shape, and one line per shape that requests use."""
     loader = Loader([Loader.BUILTIN_DATA_PATH], include_default_search_paths=False, include_default_extras=False)
     model = loader.load_service_model(service, "service-2")
     operations = {name: one.get("input", {}).get("shape") for name, one in model["operations"].items()}

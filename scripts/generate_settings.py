@@ -53,9 +53,7 @@ def _file(**sections: Any) -> dict[str, Any]:
 
 
 def _errors(document: Mapping[str, Any]) -> list[str]:
-    """Return each of the loader's errors for `document` as `key: reason`. Raises ValueError if the document is
-    valid.
-    """
+    """Return the loader's errors for `document`, each as `key: reason`. Raises ValueError if there are none."""
     try:
         load_settings(json.dumps(document), "cluster.yaml")
     except SettingsError as error:

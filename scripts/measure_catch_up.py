@@ -82,7 +82,7 @@ class Writer:
 
 
 def catch_up(target: LocalTarget, writes: int) -> tuple[float, float, float, bool]:
-    """Return the seconds spent writing, until the node responded and until it caught up, and whether by snapshot."""
+    """Return (seconds writing, seconds until the node responded, seconds to catch up, whether it got a snapshot)."""
     make_table(target)
     target.wait_healthy(HEALTHY_TIMEOUT_S)
     target.kill([VICTIM])

@@ -20,7 +20,7 @@ class WheelHook(BuildHookInterface):  # type: ignore[type-arg]
         if version == "editable":
             return
         root = Path(self.root)
-        # `trizone compile` needs the last two.
+        # `trizone compile` needs requirements.lock and typings.
         for name in ("cluster.yaml", "requirements.lock", "typings"):
             build_data["force_include"][name] = f"trizone_server/{name}"
         # Load the module by path, because Trizone is not installed in the build environment.

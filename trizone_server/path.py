@@ -1,8 +1,8 @@
 """Orders the import path so that `cli`, `node` and `router` resolve to Trizone's modules.
 
-It runs before anything else is imported. Any project may use these names, so an installation nests them inside this
-package, where only Trizone's processes see them. Invariant: no module in the working directory or on PYTHONPATH shadows
-Trizone's modules or their dependencies.
+This module runs before anything else is imported. Other projects may use the same package names, so an installation
+nests Trizone's packages inside this one, where only Trizone's processes see them. No module in the working directory or
+on PYTHONPATH may shadow Trizone's modules or their dependencies.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ def root() -> str:
 def ordered(path: Sequence[str], first: str, pythonpath: Sequence[str], home: str) -> list[str]:
     """Return `path` with `first` at the front and the entries of PYTHONPATH at the end.
 
-    Those entries are kept because some systems list their installed packages there. For the same reason `home`, where
-    this package was found, keeps its position.
+    The PYTHONPATH entries are not dropped, because some systems list their installed packages there. For the same
+    reason, `home` (the directory in which this package was found) keeps its position.
     """
     last = {os.path.abspath(entry) for entry in pythonpath} - {home}
     others = [entry for entry in path if entry != first]

@@ -149,9 +149,9 @@ def show_trigger(trigger: TriggerArgument, data: DataOption = DEFAULT_FOLDER, as
     row = operator.find(trigger)
     with suppress(LookupError):
         function = operator.names.function(row["function"])
-        # Before 2.14, pydantic ignores `exclude` for this model.
+        # Filter by hand, because pydantic before 2.14 ignores `exclude` for this model.
         row |= {key: value for key, value in function.model_dump().items() if key != "name"}
-        # The values of variables may be secrets.
+        # Show only the names of environment variables, because their values may be secrets.
         row["env"] = sorted(function.env)
     if as_json:
         typer.echo(json.dumps(row, indent=2))

@@ -29,8 +29,6 @@ _NOTATIONS: Final = "specify file.py:handler, module.handler or a URL"
 
 @dataclass(frozen=True, slots=True)
 class FunctionOptions:
-    """The options that describe a function, as they were typed."""
-
     name: str = ""
     timeout_s: int | None = None
     root: str = ""
@@ -94,7 +92,7 @@ def _checked(kind: type[Named], **fields: Any) -> Named:
 
 
 def _located(given: str, root: str) -> tuple[dict[str, Any], str]:
-    """Return the function's target and root, using absolute paths, and a default name for it."""
+    """Return the fields `target` and `root` with absolute paths, and a default name for the function."""
     if root and not Path(root).is_dir():
         raise usage_error(
             f"--root: directory {root} not found", "specify the root directory for the function's imports"

@@ -29,9 +29,7 @@ class TriggerLog:
         self._unfinished = dict.fromkeys(paths, "")
 
     def read(self, count: int | None = None) -> list[tuple[str, str]]:
-        """Return the time and text of new lines, oldest first. If `count` is given, return only that many of the
-        last.
-        """
+        """Return the time and text of each new line, oldest first. With `count`, keep the last `count` lines."""
         found: list[deque[tuple[str, str]]] = []
         for path, position in self._positions.items():
             found.append(deque(maxlen=count))

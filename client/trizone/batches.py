@@ -49,14 +49,14 @@ class ThrottledBatch:
 
 
 async def in_parallel(work: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
-    """Return the results in order. After an error, start no more work, and raise it when all running work is done."""
+    """Run `work` concurrently and return the results in order. An error is raised after running work finishes."""
     results: dict[int, T] = {}
     todo = enumerate(work)
     errors: list[BaseException] = []
 
     async def worker() -> None:
         try:
-            # Advancing the iterator can also raise, and that error too must wait until the other workers finish.
+            # An error from the iterator itself must also wait until the other workers finish.
             while not errors and (begun := next(todo, None)) is not None:
                 number, one = begun
                 results[number] = await one

@@ -36,12 +36,12 @@ RETRY_TOKENS_MAX = IN_FLIGHT_MAX
 REFUSALS = frozenset(
     ("ThrottlingException", "ProvisionedThroughputExceededException", "RequestLimitExceeded", "ServiceUnavailable")
 )
-# Rejections that the partition records, so that no earlier attempt can take effect afterwards. Other rejections do not
-# settle an earlier attempt: they may come from a router with a newer definition of the table.
+# Rejections that the partition records under the request id, so that no earlier attempt can take effect afterwards.
+# Other rejections leave earlier attempts in doubt, because they may come from a router with a newer table definition.
 VERDICTS = frozenset(("ConditionalCheckFailedException", "ItemCollectionSizeLimitExceededException"))
 # The item is locked by a transaction or is being written by another region, usually for a few milliseconds.
 _CONFLICTS = frozenset(("TransactionConflictException", "ReplicatedWriteConflictException"))
-# Identifies the only ThrottlingException that is a partition's final result: there is no space for stream records.
+# Marks the ThrottlingException for lack of space for stream records, the only one that is a partition's final result.
 _HISTORY_FULL = "streams.node_bytes_max"
 _IN_PROGRESS = "TransactionInProgressException"
 _CANCELED = "TransactionCanceledException"
@@ -209,8 +209,8 @@ class Caller:
             error: TrizoneError
             try:
                 answer = await answered
-                # If the write was rejected because its timestamp was too old, the retry needs this router's current
-                # time, whichever router it goes to.
+                # Keep this router's current time, so that a write rejected for an old timestamp can succeed on any
+                # router.
                 self._cluster_time = max(self._cluster_time, connection.cluster_time)
                 if not answer.HasField("failure"):
                     self._retries.succeeded()
@@ -218,7 +218,7 @@ class Caller:
                 error = _service_error(answer.failure)
                 is_known = error.code in REFUSALS
                 if error.code in _CONFLICTS or (is_known and _HISTORY_FULL in error.message):
-                    # The partition records this result too, so nothing is in doubt, and a retry needs a new request id.
+                    # The partition recorded this rejection, so nothing is in doubt, and a retry needs a new request id.
                     identity, is_known = None, True
                 elif error.status < 500 and not is_known:
                     if identity and error.code not in VERDICTS:
@@ -238,10 +238,9 @@ class Caller:
     async def _transact(self, operation: str, request: bytes, until_s: float) -> bytes:
         """Run a transaction. While its outcome is unknown, retry it with the token in its request.
 
-        A cancellation is not final while an earlier attempt may still be running on a router, because that attempt may
-        find its conditions true later. So the retries continue until that router has timed out. A cancellation for
-        throttling never settles an earlier attempt, because it comes from a router and not from the partitions that
-        hold the items.
+        A cancellation is not final while an earlier attempt may still be running on a router, because the conditions
+        may become true for that attempt. Retries therefore continue until that router has timed out. A cancellation for
+        throttling leaves earlier attempts in doubt, because it comes from a router and not from the items' partitions.
         """
         attempt = 0
         avoid: Session | None = None

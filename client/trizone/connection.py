@@ -20,7 +20,8 @@ from trizone.stubs import api_pb2 as pb
 SESSION = "/trizone.api.v1.Database/Session"
 # A new frame is started when the calls in the current one reach this size.
 FRAME_BYTES_MAX = 1024 * 1024
-# Added to the size of each request to limit the calls per frame. A router closes the session above 4,096.
+# Added to each request's size to limit the calls per frame. A router closes a session that sends over 4,096 in one
+# frame.
 CALL_BYTES = 512
 MESSAGE_BYTES_MAX = 64 * 1024 * 1024
 # The margin that is added to a router's timeout, and the timeout that is assumed if the router reports none.

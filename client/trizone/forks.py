@@ -12,8 +12,6 @@ from trizone.errors import ForkedProcess
 
 
 class _Process:
-    """The gRPC state of the current process."""
-
     has_used_grpc = False
     is_spoilt = False
 

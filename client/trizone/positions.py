@@ -69,7 +69,7 @@ def roots(shards: Sequence[Shard]) -> list[Shard]:
 
 
 def without_latecomers(shards: Sequence[Shard]) -> list[Shard]:
-    """Omit the descendants of open shards. They appeared during the listing, so a sibling may be missing."""
+    """Omit descendants of open shards, which were created during the listing and may have unlisted siblings."""
     unfinished: set[str] = set()
     for shard in shards:
         if shard.last is None or shard.parent in unfinished:

@@ -82,7 +82,7 @@ class Routers:
         return connection
 
     def _raise_if_refused(self) -> None:
-        """Raise if every address has failed, and waiting is unlikely to help. The attempts continue regardless."""
+        """Raise if every address has failed and waiting is unlikely to help. Reconnecting continues in any case."""
         if not self._failures.keys() >= set(self._order):
             return
         for failure in self._failures.values():

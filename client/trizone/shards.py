@@ -54,7 +54,7 @@ class _Cursor:
     number: int
     # The last sequence number to read, or None to read to the end of the shard.
     end: int | None
-    # True for the first read of a reader without a checkpoint, which may skip records that were trimmed before it.
+    # True for the first read of a reader without a checkpoint. That read may skip records that are already trimmed.
     skips_trimmed: bool
     iterator: str | None = None
     is_caught_up: bool = False
@@ -158,7 +158,7 @@ class ShardReader:
     async def _children(self, shard_id: str) -> dict[str, int]:
         """Return the start positions of a shard's children, which begin in the log entry that closes the parent.
 
-        A shard without children either ends the stream or has been trimmed, which raises an error.
+        The result is empty at the end of the stream. Raises TrimmedDataAccessException if the shard no longer exists.
         """
         children = await self._stream.shards(parent=shard_id)
         if not children and all(shard.id != shard_id for shard in await self._stream.shards()):

@@ -103,7 +103,7 @@ class Stream:
             raise shard_trimmed(self._arn) from gone
 
     async def _shards_and_ends(self) -> tuple[list[Shard], dict[str, int]]:
-        # The loop repeats only after a split, so it ends: the number of partitions is limited.
+        # This loop terminates, because it repeats only after a split and the number of partitions is limited.
         while True:
             shards = without_latecomers(await self.shards())
             latest = await self._iterators(leaves(shards), "LATEST")

@@ -14,7 +14,6 @@ from local.base.invocation import DATA_VARIABLE
 
 
 def say(text: str) -> None:
-    """Write a line to the container's log."""
     with contextlib.suppress(BrokenPipeError):
         os.write(sys.stdout.fileno(), f"{text}\n".encode(errors="replace"))
 

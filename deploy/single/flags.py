@@ -22,7 +22,7 @@ JAR: Final = "DynamoDBLocal.jar"
 CONTROL_PORT: Final = 8999
 _PORT_MAX: Final = 65535
 _PARTITIONS_MAX: Final = 1024
-# A system property must contain a dot, so that a misspelled -dbPath is not taken for one.
+# A -D system property must contain a dot, so that a misspelled -dbPath is not mistaken for a JVM option.
 _JVM_OPTION: Final = re.compile(r"-D[^=]*\..*|-X.+|-(server|ea|da)|-(verbose|javaagent|agentlib):.+|--add-\w+=.+")
 
 
@@ -83,7 +83,6 @@ class Launch:
 
 
 def usage() -> str:
-    """The text of -help."""
     lines = [f"Usage: [-jar {JAR}] [OPTIONS]", "", "Run a Trizone cluster in place of DynamoDB Local.", ""]
     lines += [f"  {f'{flag.name} {flag.value}':<29}{flag.help}" for flag in _EFFECTIVE]
     lines += ["", f"Accepted without effect: JVM options, {', '.join(flag.name for flag in _WITHOUT_EFFECT)}."]
@@ -170,7 +169,7 @@ def _durability(text: str | None) -> Literal["sync", "os"] | None:
 
 
 def _switch(name: str, pairs: Sequence[tuple[str, str]]) -> bool | None:
-    """Whether the last of --NAME and --no-NAME is --NAME. None if neither is given."""
+    """Return True for --NAME or False for --no-NAME, whichever comes last. Return None if neither is given."""
     return next((flag == f"--{name}" for flag, _ in reversed(pairs) if flag in (f"--{name}", f"--no-{name}")), None)
 
 

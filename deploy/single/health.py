@@ -13,7 +13,7 @@ TIMEOUT_S = 4.0
 
 
 def ready_file(link: str) -> str:
-    """The file next to the link to the data directory that lists the routers, once they are open to clients."""
+    """Return the path of the file that lists the routers once they are open. `link` points to the data directory."""
     return f"{link}.ready"
 
 

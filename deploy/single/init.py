@@ -16,14 +16,15 @@ _WAIT_S: Final = 3600.0
 
 
 def fork_init() -> None:
-    """Return in a child process. The calling process stays behind as init, and exits with that child's status."""
+    """Fork, and return in the child. The parent never returns: it acts as init and exits with the child's status."""
     with receiving({*STOP_SIGNALS, signal.SIGCHLD}) as receive:
         child = os.fork()
         while child:
             received = receive(_WAIT_S)
             if received is None or received.number == signal.SIGCHLD:
                 _reap(child)
-            # A terminal sends Ctrl-C to the child too, and a second one would kill the cluster.
+            # A terminal sends Ctrl-C to the child directly. Forwarding it would count as a second Ctrl-C and kill the
+            # cluster.
             elif not received.is_from_keyboard:
                 os.kill(child, received.number)
 

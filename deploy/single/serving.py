@@ -58,7 +58,7 @@ def serve(launch: Launch, link: Path, say: Echo) -> None:
     with _start(launch, settings, link.with_name(f"{link.name}.yaml"), say) as cluster, ExitStack() as stack:
         link.unlink(missing_ok=True)
         link.symlink_to(cluster.folder.path)
-        # Open this before the routers' ports, so that a client that waited for those finds it open too.
+        # Open the control port first, so that it is ready for clients that wait only for the routers' ports.
         control = None if launch.db_path else stack.enter_context(_control_port(cluster.folder, launch, first))
         say("moving the routers to their public ports")
         clusters = _open(cluster, first, launch.options, say)
@@ -86,7 +86,7 @@ def _start(launch: Launch, settings: ClusterSettings, config: Path, say: Echo) -
     """Write the settings to `config`, and return a context manager that runs the cluster on private ports."""
     options = replace(with_file_values(launch.options, settings), config=config, http_port=FREE_PORT)
     if options.dax or settings.dax.nodes:
-        # Cache nodes must get their usual ports, but an HTTP port other than the file's makes all ports random.
+        # Write the HTTP port to the file, because overriding it would make the cache nodes' ports random too.
         router = settings.routers[0]
         port = free_ports(config, router.bind_host, REGIONS_MAX * len(settings.routers), (), lambda _port: True)
         settings, options = with_ports(settings, {f"{router.id}.http_port": port}), replace(options, http_port=port)
@@ -108,10 +108,10 @@ def _write(path: Path, settings: ClusterSettings) -> None:
 
 
 def _home_in(db_path: Path, say: Echo) -> Path:
-    """Trizone's directory inside -dbPath. Nothing else there is read or changed."""
+    """Return Trizone's directory inside -dbPath. Nothing else in -dbPath is read or changed."""
     db_path = db_path.resolve()
     if not db_path.is_dir():
-        # If it were created, a typo would put the data outside the volume.
+        # Do not create the directory, because a typo would then put the data outside the volume.
         raise CommandError(f"-dbPath: {db_path} is not a directory", hint="mount a volume there", exit_code=EXIT_USAGE)
     home = db_path / "trizone"
     used = home if home.exists() else db_path
@@ -130,7 +130,7 @@ def _open(cluster: Running, first: RouterSettings, options: StartOptions, say: E
     """Restart the routers on their public ports. Returns the new settings by region."""
     folders = {name: cluster.folder.region(name) for name in cluster.clusters}
     for name, supervisor in cluster.clusters.items():
-        # Supervisor.stop_all would swallow a stop signal that arrives meanwhile.
+        # Avoid Supervisor.stop_all, which would swallow a stop signal that arrives in the meantime.
         routers = ProcessTable(folders[name].run_path).live(supervisor.router_names)
         wait_for_all([router for router in routers if send(router, signal.SIGTERM)], ROUTER_STOP_TIMEOUT_S)
         supervisor.kill_some(supervisor.router_names)

@@ -19,13 +19,13 @@ _PORT_MAX: Final = 65535
 
 
 def like_dynamodb_local(settings: ClusterSettings, *, shared_db: bool) -> ClusterSettings:
-    """Add the section `dynamodb_local`. The keys that a settings file has are kept, unless -sharedDb is given."""
+    """Add the `dynamodb_local` section. Values in the settings file are kept, but -sharedDb sets `shared_db`."""
     given = settings.dynamodb_local.model_dump(exclude_unset=True) | ({"shared_db": True} if shared_db else {})
     return settings.model_copy(update={"dynamodb_local": DynamoDbLocalSettings(**{"reject_ping": True, **given})})
 
 
 def with_file_values(options: StartOptions, settings: ClusterSettings) -> StartOptions:
-    """Fill in the partition count, the durability and the account, if the user's own settings file has them."""
+    """Fill in any unset partition count, durability and account in `options` from the user's settings file."""
     if options.config is None:
         return options
     count = settings.partitions.count if "count" in settings.partitions.model_fields_set else None
@@ -35,13 +35,13 @@ def with_file_values(options: StartOptions, settings: ClusterSettings) -> StartO
 
 
 def with_root_key(settings: ClusterSettings, default: Path) -> ClusterSettings:
-    """Name a root key file, unless the settings already do."""
+    """Set `security.root_key_file` to `default` unless it is already set."""
     security = settings.security.model_copy(update={"root_key_file": settings.security.root_key_file or str(default)})
     return settings.model_copy(update={"security": security})
 
 
 def default_control_port(first: RouterSettings, router_count: int, is_unused: bool) -> int:
-    """Return CONTROL_PORT, or FREE_PORT if that is in use or `opened` will move a router to it."""
+    """Return CONTROL_PORT, or FREE_PORT if CONTROL_PORT is in use or will be assigned to a router."""
     starts = first.http_port, first.grpc_port, first.metrics_port
     is_needed = any(start <= CONTROL_PORT < start + router_count for start in starts)
     return CONTROL_PORT if is_unused and not is_needed else FREE_PORT
@@ -50,9 +50,10 @@ def default_control_port(first: RouterSettings, router_count: int, is_unused: bo
 def opened(
     clusters: Mapping[str, ClusterSettings], first: RouterSettings, all_addresses: str, is_free: IsFree
 ) -> dict[str, ClusterSettings]:
-    """Move the routers of all regions to consecutive ports from those of `first`, and let them listen publicly.
+    """Assign consecutive public ports to the routers of all regions, starting at the ports of `first`.
 
-    A router keeps its gRPC or console port if the wanted one is in use. Raises CommandError if an HTTP port is.
+    A router keeps its old gRPC or console port if the new port is in use. Raises CommandError if an HTTP port is in
+    use.
     """
     count = sum(len(settings.routers) for settings in clusters.values())
     taken = ports_of(clusters.values()) | set(range(first.http_port, first.http_port + count))

@@ -36,7 +36,6 @@ class CannotRun(Exception):
 
 
 def say(text: str) -> None:
-    """Print a progress message."""
     sys.stdout.write(f"{text}\n")
     sys.stdout.flush()
 

@@ -196,7 +196,6 @@ class LocalCluster:
         os.kill(self.pid(name), signal.SIGSTOP)
 
     def resume(self, name: str) -> None:
-        """Resume a paused process with SIGCONT."""
         os.kill(self.pid(name), signal.SIGCONT)
 
     def pid(self, name: str) -> int:
@@ -210,7 +209,6 @@ class LocalCluster:
         return record
 
     def wait_ended(self, timeout_s: float = END_TIMEOUT_S) -> None:
-        """Wait until all processes of the cluster have exited."""
         wait_until(lambda: not self.supervisor.running(), timeout_s=timeout_s, what="every process has exited")
 
     def exit_status(self, name: str, record: ProcessRecord, timeout_s: float = END_TIMEOUT_S) -> int:
@@ -244,7 +242,7 @@ class LocalCluster:
         resize.remove_node(Surveyor(self._folder), node_id, self.supervisor)
 
     def split(self, partition: int, first_hash: bytes = b"") -> int:
-        """Split a partition, by default in the middle. Returns the child's id once it is cataloged and has a leader."""
+        """Split a partition, by default in the middle. Return the child's id once the child has a leader."""
         surveyor = Surveyor(self._folder)
         split = start_split(surveyor, layout_to_split(surveyor), partition, first_hash)
         what = f"partition {partition} has split"
@@ -294,11 +292,10 @@ class LocalCluster:
         return [node.id for node in self.settings.dax.nodes]
 
     def status(self) -> ClusterStatus:
-        """Query all processes for their current status."""
         return self.supervisor.status()
 
     def replicas(self, node: str) -> dict[int, data_pb2.ReplicaStatus]:
-        """Query a node for its replicas, by partition. This has more detail than `status`, such as the first index."""
+        """Return a node's replicas by partition, with details that `status` omits, such as the first log index."""
         with NodeProbe(
             [self.settings.node(node)], self._folder.cluster_id(), operator_certificates(self.settings)
         ) as probe:
@@ -310,8 +307,8 @@ class LocalCluster:
     def wait_whole(self, timeout_s: float = WHOLE_TIMEOUT_S, lag_entries_max: int = 0) -> ClusterStatus:
         """Wait until every process is serving, every partition has a leader, and no replica is lagging or rebuilding.
 
-        A rebuilding replica does not count, however complete its log is, until its leader has checked with all other
-        members. Under write load, set `lag_entries_max`: the nodes are polled one after another, so some replica always
+        Even with a complete log, a replica counts as rebuilding until its leader has checked with all other members.
+        Under write load, set `lag_entries_max`, because the nodes are polled one after another and some replica always
         appears to lag.
         """
 
@@ -358,7 +355,7 @@ class LocalCluster:
         return {partition.id: partition.leader for partition in self.status().partitions}
 
     def leader(self, partition: int, timeout_s: float = WHOLE_TIMEOUT_S) -> str:
-        """Wait until a node reports that it leads the partition. On a busy machine, one poll may miss it."""
+        """Return the partition's leader, polling until there is one. A single poll can miss it on a busy machine."""
         what = f"partition {partition} has a leader"
         return wait_until(lambda: self.leaders()[partition], timeout_s=timeout_s, what=what)
 
@@ -371,9 +368,9 @@ class LocalCluster:
         return wait_until(poll, timeout_s=timeout_s, what="the cache nodes have a leader")
 
     def log_events(self, name: str) -> list[dict[str, Any]]:
-        """The events in a process's log. Raises ValueError for a line that is not an event.
+        """Return the events in a process's log. Raises ValueError for a line that is not an event.
 
-        Incomplete events are skipped: the process may be writing one right now, or was killed while it did.
+        Incomplete events are skipped, because the process may still be writing or may have been killed mid-line.
         """
         events = []
         for line in filter(None, self.log_text(name).split("\n")):
@@ -401,11 +398,11 @@ class LocalCluster:
 
     @property
     def ca_file(self) -> Path | None:
-        """The bundle that clients must trust; None without TLS."""
+        """The CA bundle that clients must trust, or None without TLS."""
         return ca_file_of(self.settings)
 
     def credentials(self, user: str = "") -> Credentials:
-        """The first access key of a user, by default of the root."""
+        """Return the first access key of `user`, or of the root user by default."""
         return credentials_of(self.settings, user, {})
 
     def environment(self, user: str = "") -> dict[str, str]:
@@ -429,7 +426,7 @@ class LocalCluster:
         user: str = "",
         credentials: Credentials | None = None,
     ) -> Any:
-        """A boto3 client of a router that signs with `credentials`, or else with the key of `user`."""
+        """Create a boto3 client for a router. It signs with `credentials`, or else with the key of `user`."""
         # Deferred, because boto3 is slow to import and not every user of the harness needs it.
         from testbed.harness.clients import client_of
 
@@ -443,7 +440,7 @@ class LocalCluster:
         )
 
     def dynamodb(self, **options: Any) -> Any:
-        """A DynamoDB client. The options are those of `client`."""
+        """Create a boto3 DynamoDB client. `options` are passed to `client`."""
         return self.client("dynamodb", **options)
 
     def command(self, *arguments: str) -> subprocess.CompletedProcess[str]:

@@ -160,7 +160,7 @@ class Pool:
         if self._open >= CONNECTIONS_MAX:
             raise Unsent(f"{CONNECTIONS_MAX} connections to {self.name} are busy")
         self._open += 1
-        # A handshake must end by its own timeout: uvloop logs a traceback for one that is cancelled.
+        # Give the TLS handshake its own timeout, because uvloop logs a traceback if a handshake is cancelled.
         handshake_s = HANDSHAKE_TIMEOUT_S if self._tls else None
         timeout_s = CONNECT_TIMEOUT_S + (handshake_s + CONNECT_TIMEOUT_S if handshake_s else 0)
         try:
@@ -175,7 +175,6 @@ class Pool:
         return connection
 
     def close(self) -> None:
-        """Close all idle connections."""
         for connection in self._idle:
             connection.close()
         self._idle.clear()
@@ -191,7 +190,7 @@ class Routers:
         self._dead_until_s: dict[str, float] = {}
 
     async def call(self, client: int, data: bytes, timeout_s: float) -> tuple[Pool, Reply]:
-        """Send a request to the client's own router, or else to the next that accepts it. Raises Unsent or Lost."""
+        """Send a request to the client's router, failing over if it cannot be sent. Raises Unsent or Lost."""
         order = self._orders[client % len(self._orders)]
         last: Unsent | None = None
         for pool in self._alive(order) if self._dead_until_s else order:
@@ -203,7 +202,7 @@ class Routers:
         raise last or Unsent("no router is available")
 
     def _alive(self, order: Sequence[Pool]) -> Sequence[Pool]:
-        """Return the pools that have not failed recently, or all pools if every one has."""
+        """Return the pools that have not failed recently, or all pools if all have failed."""
         now_s = asyncio.get_running_loop().time()
         self._dead_until_s = {name: until_s for name, until_s in self._dead_until_s.items() if until_s > now_s}
         return [pool for pool in order if pool.name not in self._dead_until_s] or order

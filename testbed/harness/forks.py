@@ -13,13 +13,13 @@ _START_UP_PREFIXES = ("PYTHON", "LD_", "MALLOC_", "GRPC_", "TRIZONE_COMPILED", "
 
 
 def shared_fork_server() -> ForkServer:
-    """The server for the current environment. It runs until this process exits."""
+    """Return the fork server for the current environment variables. It runs until this process exits."""
     return _server_for(frozenset(item for item in os.environ.items() if item[0].startswith(_START_UP_PREFIXES)))
 
 
 @cache
 def _server_for(_variables: frozenset[tuple[str, str]]) -> ForkServer:
-    # A fork of a test process would carry all of its memory, and any stand-ins that a test has installed.
+    # Start a fresh interpreter, because a fork of the test process would inherit its memory and its mocks.
     server = ForkServer(is_fresh=True)
     atexit.register(server.close)
     return server

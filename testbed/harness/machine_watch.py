@@ -17,12 +17,12 @@ _TICKS_PER_LISTING = 10
 
 
 class MachineWatch:
-    """Measures from its creation until `stop`."""
+    """Measures CPU utilization and stalls, from its creation until `stop`."""
 
     def __init__(self, *, owns_cluster: bool) -> None:
-        """If `owns_cluster`, the cluster's processes descend from this one, and the rest count as other programs."""
+        """Set `owns_cluster` if this process started the cluster, so that other programs' CPU use is reported."""
         self._owns_cluster = owns_cluster
-        # CPU seconds by process. An entry stays when its process is killed.
+        # CPU seconds of this process and its descendants. An entry is kept after its process exits.
         self._own_s: dict[psutil.Process, float] = {}
         self._own_before_s = self._own_cpu_s()
         self._before = _cpu_s()
@@ -70,6 +70,6 @@ def _cpu_s() -> tuple[float, float]:
     cpus, usable = psutil.cpu_times(percpu=True), usable_cpus()
     cpus = [cpu for number, cpu in enumerate(cpus) if number in usable] or cpus
     idle_s = sum(cpu.idle + getattr(cpu, "iowait", 0.0) for cpu in cpus)
-    # Linux counts the time of virtual machines twice: also as user time.
+    # Subtract guest time, which Linux also includes in user time.
     total_s = sum(sum(cpu) - getattr(cpu, "guest", 0.0) - getattr(cpu, "guest_nice", 0.0) for cpu in cpus)
     return total_s - idle_s, total_s

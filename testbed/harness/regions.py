@@ -47,7 +47,7 @@ class LocalRegions:
         return self.clusters[name]
 
     def start(self) -> None:
-        """Start all processes that are not running, even of a killed region, and wait until all regions serve."""
+        """Start all stopped processes, including those of killed regions, and wait until all regions serve."""
         for cluster in self.clusters.values():
             cluster.start()
 
@@ -57,7 +57,6 @@ class LocalRegions:
         supervisor.kill_some(sorted(supervisor.running()))
 
     def dynamodb(self, name: str, *, router: int = 0, retries: bool = False, user: str = "") -> Any:
-        """Create a boto3 DynamoDB client for a region."""
         return self[name].dynamodb(router=router, region=name, retries=retries, user=user)
 
     def close(self) -> None:

@@ -21,12 +21,11 @@ ZONES = ("az-a", "az-b", "az-c")
 _FILE_PORT = 1024
 
 Overrides = Mapping[str, object]
-# True is `trizone up --secure`. The other two enable only the certificates, or only the access file.
+# True acts like `trizone up --secure`. "tls" enables only the certificates, and "signatures" only the access file.
 Secure = bool | Literal["tls", "signatures"]
 
 
 def node_names(count: int) -> list[str]:
-    """Return the node names n1, n2 and so on."""
     return [f"n{number + 1}" for number in range(count)]
 
 

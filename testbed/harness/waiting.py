@@ -29,5 +29,4 @@ def wait_until(look: Callable[[], Fact | None], *, timeout_s: float, what: str) 
         waited_s = time.monotonic() - began
         if waited_s > timeout_s:
             raise NeverHappened(f"timed out after {timeout_s:g} s waiting for: {what} (last seen: {fact!r})")
-        # Other processes do not signal their state changes, so polling is the only option.
         time.sleep(min(max(PAUSE_PER_SECOND_WAITED * waited_s, PAUSE_MIN_S), PAUSE_MAX_S))

@@ -141,7 +141,7 @@ def _is_done(order: _Order, state: _State) -> bool:
 
 
 def _violation(order: _Order, state: _State) -> CheckResult:
-    """Report the unplaced block with the earliest deadline, and any block that can go neither before nor after it."""
+    """Report the unplaced block with the earliest deadline, and a block that conflicts with it in either order."""
     left = [*state.waiting, *range(state.admitted, len(order.blocks))]
     mandatory = [position for position in left if not order.blocks[position].is_optional]
     first = min(mandatory, key=order.must_end)

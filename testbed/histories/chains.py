@@ -93,7 +93,7 @@ def make_blocks(calls: Sequence[Call]) -> list[Block]:
 
 
 def _relevant_calls(calls: Sequence[Call], writers: dict[str, Call]) -> list[Call]:
-    """Drop the calls that cannot matter: rejected calls, open reads, and open writes that no kept call saw."""
+    """Drop rejected calls, open reads, and open writes whose value no remaining call observed."""
     completed = [call for call in calls if not call.is_open]
     kept = [call for call in calls if call.is_open and call.action is Action.DELETE]
     wanted: set[str] = set()

@@ -244,7 +244,7 @@ def _is_end(document: Mapping[str, Any], calls: int) -> bool:
 
 
 def _json(line: str) -> object:
-    """Parse one line. Editors may omit the final newline, so a line without one is truncated only if it is invalid."""
+    """Parse one line. A line without a newline counts as truncated only if it is invalid, as editors may omit it."""
     try:
         return orjson.loads(line)
     except orjson.JSONDecodeError:

@@ -24,7 +24,6 @@ STATES_MAX = search.STATES_MAX
 
 
 def verdict_of(calls: Sequence[Call]) -> Verdict:
-    """Check the calls on one key for linearizability, and return only the verdict."""
     return check_linearizability(calls).verdict
 
 

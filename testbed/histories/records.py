@@ -18,7 +18,7 @@ class Action(enum.Enum):
     READ = "read"  # observes the value
     PUT = "put"  # writes `value`, and observes the previous value if `sees_old`
     DELETE = "delete"  # removes the value, and observes the previous value if `sees_old`
-    SWAP_IF = "swap_if"  # writes `value` if the value is `expected`; if `failed`, it was `observed` instead
+    SWAP_IF = "swap_if"  # writes `value` if the current value is `expected`; if `failed`, observes the value
     ADD = "add"  # increments a number, and observes the sum if the client requested it
     APPEND = "append"  # appends `value` to a list, and observes the new list if `sees_new`
     INSERT = "insert"  # adds `value` to a set, and observes nothing
@@ -72,7 +72,6 @@ class Call:
         return self.action is Action.READ and not self.is_strong
 
     def describe(self) -> str:
-        """Return a one-line description for reports."""
         end = "never returned" if self.is_open else f"{self.returned_at:.6f}"
         parts = [f"[{self.invoked_at:.6f} .. {end}]", self.client, self.action.value, self.key]
         if self.action is Action.SWAP_IF:
@@ -113,7 +112,6 @@ def amounts_of(text: str | None) -> dict[str, int]:
 
 
 def by_key(calls: Iterable[Call]) -> dict[str, list[Call]]:
-    """Group calls by key, with the keys in sorted order."""
     keys: dict[str, list[Call]] = {}
     for call in calls:
         keys.setdefault(call.key, []).append(call)

@@ -22,7 +22,7 @@ VERSIONS_COUNTED_MAX = 10_000
 
 
 class Versions(Protocol):
-    """Orders the versions of one key by numeric marks. A version is newer than a read if its mark exceeds the limit."""
+    """Orders the versions of one key by numeric marks. A read is behind the versions whose mark exceeds its limit."""
 
     def phantom(self, read: Call) -> str:
         """Return why no write can have produced the value that `read` saw, or "" if one can."""
@@ -114,7 +114,7 @@ class _ClientMarks:
         return marks
 
     def highest(self, client: str, before: float) -> float:
-        """Return the highest mark of the client's calls that had returned, or -inf for an unnamed client."""
+        """Return the highest mark of the client's calls that returned before `before`, or -inf if there is none."""
         position = bisect.bisect_left(self.times.get(client, ()), before) if client else 0
         return self.marks[client][position - 1] if position else -math.inf
 
@@ -156,7 +156,7 @@ class _RegisterVersions:
         return "written later" if read.observed in self.invoked_at else "never written"
 
     def limit(self, read: Call) -> float:
-        """Return when the value that `read` saw became known. For no value, use the last deletion it may have seen."""
+        """Return when the value that `read` saw became known. An empty read uses the last possible deletion."""
         if read.observed is not None:
             return self.known_at[read.observed]
         return max((returned for invoked, returned in self.deletions if invoked <= read.returned_at), default=-math.inf)
@@ -182,7 +182,7 @@ class _CountedVersions:
     """The versions of a counter or an append-only list. A version's mark is the count or the list's length."""
 
     is_list: bool
-    # Each time at which a higher count became known, and that count.
+    # Each time at which a new highest count became known, and that count.
     times: list[float]
     numbers: list[float]
     attempts: list[float]

@@ -31,7 +31,6 @@ class Stages:
     allows_gaps: bool = True
 
     def extend_to(self, stage: int) -> None:
-        """Add empty stages up to and including `stage`."""
         while len(self.adders) <= stage:
             self.adders.append(None)
             self.observers.append([])
@@ -99,7 +98,8 @@ def list_stages(calls: Sequence[Call]) -> Stages:
 def check_stages(stages: Stages) -> None:
     """Raise NoValidOrder if the order of the stages contradicts real time."""
     count = len(stages.adders)
-    # For each stage, the last call invoked in any earlier stage. No call of the stage may return before that.
+    # For each stage, the last call invoked in any earlier stage. The stage's calls must not return before that
+    # invocation.
     latest: list[Call | None] = [None] * (count + 1)
     current: Call | None = None
     for stage in range(count):
@@ -124,9 +124,9 @@ def _later(one: Call | None, other: Call) -> Call:
 
 
 def _fill_gaps(stages: Stages, latest: Sequence[Call | None]) -> None:
-    """Assign an unplaced addition to each stage without an adder: the first to return among those invoked in time."""
+    """Fill each stage that has no adder. Of the unplaced additions invoked early enough, use the first to return."""
     count = len(stages.adders)
-    # For each stage, the first call to return in it or a later stage. Its adder must be invoked before that.
+    # For each stage, the first call to return in that or a later stage. The stage's adder must be invoked by then.
     first: list[Call | None] = [None] * (count + 1)
     for stage in range(count - 1, -1, -1):
         first[stage] = min(

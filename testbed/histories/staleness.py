@@ -100,7 +100,6 @@ def bucket_names() -> list[str]:
 
 
 def to_text(report: SessionReport) -> str:
-    """Format the report for a terminal."""
     lines = [_line("all", report.total)] if report.total.reads else ["no eventually consistent reads"]
     if report.total.stale:
         most = max(report.total.histogram)

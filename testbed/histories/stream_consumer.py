@@ -53,7 +53,7 @@ class StreamConsumer:
         rng: random.Random,
         last_trimmed: Callable[[int], int] | None = None,
     ) -> None:
-        """`last_trimmed` returns a partition's last trimmed sequence number. Without it, any trimming is a problem."""
+        """`last_trimmed` returns a partition's last trimmed sequence number. If it is None, any trim is reported."""
         self.arn = arn
         self.status = ""
         self.is_gone = False
@@ -74,7 +74,7 @@ class StreamConsumer:
 
     @property
     def changes(self) -> list[Change]:
-        """All records read, partition by partition. This keeps each item's order: splits move items to higher ids."""
+        """All records read, by partition id. Each item stays in order, because splits move items to higher ids."""
         return [change for run in self.runs for change in run]
 
     @property
@@ -145,7 +145,7 @@ class StreamConsumer:
             if not await self._drain(lineage, limit):
                 return False
             if lineage.finished_shard != name:
-                # If the shard is closed, the replica that responded is lagging, and records are left.
+                # An unfinished shard that is closed has records left, which a lagging replica did not return.
                 return "EndingSequenceNumber" not in shard["SequenceNumberRange"]
         return True
 
@@ -191,7 +191,7 @@ class StreamConsumer:
         return await self._call("GetRecords", {"ShardIterator": lineage.iterator, "Limit": limit})
 
     def _store_records(self, lineage: Lineage, records: Sequence[Json]) -> None:
-        # Only a read from the trim horizon may skip records silently.
+        # A read from the trim horizon skips trimmed records without an error, so check for a gap here.
         if not lineage.checkpoint and self._has_missed(lineage):
             lineage.runs.append([])
         for record in records:

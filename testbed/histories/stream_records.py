@@ -35,12 +35,10 @@ class Change:
 
     @property
     def has_new(self) -> bool:
-        """Whether the record's view type includes new images."""
         return "NEW" in self.view
 
     @property
     def has_old(self) -> bool:
-        """Whether the record's view type includes old images."""
         return "OLD" in self.view
 
     def __str__(self) -> str:

@@ -39,13 +39,12 @@ class Transaction:
     # For each key, the list that the request read or that its condition required, before its own append.
     reads: dict[str, Elements] = field(default_factory=dict)
     is_single_read: bool = False
-    # The item in which a single read found its list, if lists move between items. During a move, both items have it.
+    # If lists move between items, the item in which a single read found its list. During a move, both items hold it.
     item: str = ""
     # An eventually consistent read may return any older list.
     is_eventual: bool = False
 
     def describe(self) -> str:
-        """Return a one-line description for reports."""
         end = "never returned" if self.returned_at == math.inf else f"{self.returned_at:.6f}"
         parts = [f"{key} + {element}" for key, element in self.appends.items()]
         parts += [f"{key} seen up to {seen[-1]}" if seen else f"{key} seen empty" for key, seen in self.reads.items()]

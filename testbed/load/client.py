@@ -21,7 +21,7 @@ from testbed.load.throttling import unprocessed_items
 
 # The polling interval of an open loop when the next operation is almost due.
 TICK_US = 200
-# Event loop timers are only accurate to a millisecond, so shorter gaps than this use TICK_US.
+# Waits shorter than this poll every TICK_US, because event loop timers are only accurate to a millisecond.
 COARSE_S = 0.002
 # How long an open loop keeps sending overdue operations after the run has ended.
 LATE_S = 5.0
@@ -78,8 +78,6 @@ class Dispatcher:
 
 
 class Clients:
-    """Runs the concurrent clients of one worker and records their results."""
-
     def __init__(
         self,
         driver: Driver,

@@ -96,7 +96,6 @@ class Table:
         return {"pk": {"S": f"user{partition}"}, "sk": {"N": str(sort)}}
 
     def number(self, item: Document) -> int:
-        """Return the number of an item, derived from its key."""
         partition = int(item["pk"]["S"].removeprefix("user"))
         return int(item["sk"]["N"]) * self._partitions + partition if self._has_sort_key else partition
 
@@ -111,8 +110,6 @@ class Table:
 
 
 class Generator:
-    """Generates the operations of one worker."""
-
     def __init__(self, workload: Workload, table: Table, values: Values, seed: int, worker: int, workers: int) -> None:
         self.numbers = ItemNumbers(workload.records, worker, workers)
         self._workload = workload
@@ -247,7 +244,6 @@ class Generator:
         return (self._batch_put([self.numbers.new() for _ in range(self._workload.batch_write_items)]),)
 
     def _choose_two(self) -> tuple[int, int]:
-        """Return the numbers of two different items."""
         first = self._choose()
         for _ in range(CHOICES_MAX):
             if (second := self._choose()) != first:

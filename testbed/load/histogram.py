@@ -41,8 +41,6 @@ def _bounds(index: int, half_bits: int = HALF_BITS) -> tuple[int, int]:
 
 
 class Latencies:
-    """An HDR histogram of operation latencies."""
-
     __slots__ = ("_counts", "count")
 
     def __init__(self) -> None:
@@ -57,7 +55,6 @@ class Latencies:
         self.count += count
 
     def add(self, other: Latencies) -> None:
-        """Merge another histogram into this one."""
         for index, count in other._counts.items():
             self._add(index, count)
 

@@ -38,8 +38,6 @@ def scramble(value: int) -> int:
 
 
 class Uniform:
-    """Chooses every item with equal probability."""
-
     def __init__(self, random: Random) -> None:
         self._random = random.random
 

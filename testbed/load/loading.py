@@ -90,6 +90,6 @@ class InitialLoader:
             await asyncio.sleep(PAUSE_S)
 
     def _require_progress(self, cause: str) -> None:
-        """Raise LoadingFailed if no request has succeeded for PATIENCE_S. A single request may wait for longer."""
+        """Raise LoadingFailed if no request of this loader has succeeded for PATIENCE_S."""
         if self._now() > self._progressed_s + PATIENCE_S:
             raise LoadingFailed(f"table {self._table.name} has accepted no items for {PATIENCE_S:g} s: {cause}")

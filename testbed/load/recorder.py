@@ -24,7 +24,7 @@ class Slice:
     latencies: Latencies = field(default_factory=Latencies)
     # Failed operations, by DynamoDB error code or, if there was no response, by connection error.
     errors: Counter[str] = field(default_factory=Counter)
-    # The operations in `errors`, split into throttled ones by reason and all others by code.
+    # `errors` split in two: throttled operations by reason, and all other failures by code.
     throttled: Counter[str] = field(default_factory=Counter)
     other_errors: Counter[str] = field(default_factory=Counter)
     # Throttled attempts that the SDK retried, by reason. They are not operations.
@@ -46,7 +46,6 @@ class Slice:
         )
 
     def add(self, other: Slice) -> None:
-        """Merge another slice into this one."""
         self.latencies.add(other.latencies)
         self.unprocessed_items += other.unprocessed_items
         for name in _COUNTERS:

@@ -41,7 +41,7 @@ class KindTotal:
     max_ms: float
     # All unsuccessful operations, by DynamoDB error code or connection error.
     errors: dict[str, int]
-    # The operations in `errors`, split into throttled ones by reason and all others by code. Older results lack both.
+    # `errors` split in two: throttled operations by reason, and other failures by code. Older results lack both fields.
     throttled: dict[str, int] = field(default_factory=dict)
     other_errors: dict[str, int] | None = None
     # Throttled attempts that the SDK retried, by reason.
@@ -191,7 +191,6 @@ class LoadResult:
 
     @property
     def all(self) -> KindTotal:
-        """The total over all kinds of operation."""
         return self.totals[-1]
 
     @property

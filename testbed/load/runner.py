@@ -51,8 +51,6 @@ class RunFailed(Exception):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LoadPlan:
-    """The parameters of one load test."""
-
     workload: Workload
     table: str
     keep_table: bool
@@ -141,7 +139,7 @@ class Run:
             self._warn(f"warning: table {table.name} may not have been deleted: {problem}")
 
     def _switches_throttling(self, *, is_own: bool) -> bool:
-        """Whether the run switches throttling on. Warns of table options that it cannot apply."""
+        """Whether the run must switch throttling on. Also warns about table options that cannot be applied."""
         plan, options = self.plan, self.plan.workload.table
         if not is_own and options != TableOptions():
             self._warn(f"warning: table {plan.table} already exists, so its capacity and throttling stay as they are")
@@ -150,7 +148,6 @@ class Run:
         return is_own and options.throttling and plan.cluster is not None
 
     async def _set_throttling(self, state: State) -> None:
-        """Switch throttling on or off for the run's table. Raises CommandError."""
         assert self.plan.cluster is not None, "only the user's own cluster has a switch"
         throttler = Throttler(self.plan.cluster)
         await asyncio.to_thread(throttler.set, state, table=self.plan.table, region=self.table_region)
@@ -190,7 +187,7 @@ class Run:
 
     def _config(self, number: int, ledger: Path | None) -> WorkerConfig:
         plan = self.plan
-        # The first workers each get one client of the remainder.
+        # Give the remaining clients to the first workers, one each.
         clients = plan.clients // plan.workers + (number < plan.clients % plan.workers)
         return WorkerConfig(
             workload=plan.workload,

@@ -12,7 +12,6 @@ RESULT, SERIES, REPORT = "result.json", "result.csv", "report.html"
 
 
 def save(folder: Path, result: LoadResult) -> None:
-    """Write result.json, result.csv and report.html to `folder`."""
     folder.mkdir(parents=True, exist_ok=True)
     write_atomically(folder / RESULT, to_json(result).decode())
     write_atomically(folder / SERIES, to_csv(result))

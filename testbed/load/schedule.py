@@ -78,7 +78,6 @@ class OpenLoop:
         self._due_s -= math.log(1.0 - self._random()) / self._rate
 
     def take(self, now_s: float) -> float | None:
-        """Claim the oldest due operation and return its due time, or None if none is due."""
         due_s = self._due_s
         if due_s > now_s or due_s >= self._ends_s:
             return None

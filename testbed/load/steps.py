@@ -22,7 +22,6 @@ class Steps:
         return min(place, len(self.shares) - 1)
 
     def share(self, second: float) -> float:
-        """Return the fraction of hot items at a given second of the measured time."""
         return self.shares[self.index(second)]
 
     def length_s(self, index: int) -> int:

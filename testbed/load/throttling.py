@@ -27,7 +27,7 @@ def throttling_reason(code: str, members: Mapping[str, Any]) -> str:
 
 
 def is_capacity_limit(reason: str) -> bool:
-    """Whether the reason points to a table's capacity. An outage or an overloaded cluster can cause the others."""
+    """Whether a throttling reason indicates a capacity limit, as opposed to a possible outage or overload."""
     return reason not in (UNPROCESSED, "ThrottlingException")
 
 

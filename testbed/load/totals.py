@@ -21,13 +21,11 @@ SHARES = (0.5, 0.9, 0.99, 0.999)
 TRANSACTIONS = ("transfer", "transact_get")
 
 
-# Per-second histograms are large, so older ones are reduced to summary rows. No worker should lag this far behind.
+# Histograms are large, so seconds older than this are reduced to summary rows. No worker should lag this far.
 SECONDS_KEPT = 10
 
 
 class Totals:
-    """Accumulates the statistics of all workers over the run."""
-
     def __init__(self, steps: Steps | None = None) -> None:
         """`steps` gives the fraction of hot items over time, if the workload varies it."""
         self._steps = steps

@@ -41,7 +41,6 @@ def transfer_body(table: str, payer: Mapping[str, Any], payee: Mapping[str, Any]
 
 
 def balances_body(table: str, keys: tuple[Mapping[str, Any], ...]) -> dict[str, Any]:
-    """Build a TransactGetItems request that reads the accounts with these keys."""
     return {"TransactItems": [{"Get": {"TableName": table, "Key": key}} for key in keys]}
 
 

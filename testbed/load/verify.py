@@ -30,8 +30,6 @@ EXAMPLES_MAX = 20
 
 @dataclass(slots=True)
 class VerificationCounts:
-    """The running counts of a verification."""
-
     items: int = 0
     acknowledged: int = 0
     unknown: int = 0
@@ -126,8 +124,6 @@ def expected_items(ledgers: Sequence[Ledger]) -> Iterator[ExpectedItem]:
 
 
 class Reader:
-    """Reads back and verifies the items of one table."""
-
     def __init__(self, driver: Driver, table: Table, values: Values, now: Callable[[], float]) -> None:
         self._driver = driver
         self._table = table
@@ -143,7 +139,6 @@ class Reader:
         self._is_stopped = True
 
     async def run(self, ledgers: Sequence[Ledger]) -> Verification:
-        """Read and check all items in the ledgers."""
         began_s = self._progressed_s = self._now()
         expected = expected_items(ledgers)
         async with asyncio.TaskGroup() as group:

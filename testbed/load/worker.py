@@ -40,8 +40,6 @@ def send_event(event: str, **details: Any) -> None:
 
 
 class Worker:
-    """Runs one worker's share of a load test."""
-
     def __init__(self, config: WorkerConfig, driver: Driver) -> None:
         self._config = config
         self._driver = driver

@@ -20,8 +20,6 @@ LINE_BYTES_MAX = 16 * 1024 * 1024
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WorkerConfig:
-    """The parameters of one worker's share of a run."""
-
     workload: Workload
     table: str
     via: str

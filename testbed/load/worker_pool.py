@@ -55,7 +55,6 @@ class WorkerPool:
         await self._wait_for_all("done")
 
     def stop(self) -> None:
-        """Ask all workers to end the run early."""
         self._broadcast({"do": "stop"})
 
     async def close(self) -> None:

@@ -71,7 +71,7 @@ class TableOptions(Section):
     throttling: bool = False
 
     def create_members(self) -> dict[str, Any]:
-        """The members of CreateTable that set this capacity."""
+        """Return the CreateTable parameters that set this capacity."""
         if self.billing == "provisioned":
             units = {"ReadCapacityUnits": self.read_units, "WriteCapacityUnits": self.write_units}
             return {"BillingMode": "PROVISIONED", "ProvisionedThroughput": units}
@@ -100,7 +100,6 @@ class Workload(Section):
 
     @property
     def weights(self) -> dict[str, float]:
-        """The operations with a nonzero weight, and their weights."""
         return {name: weight for name, weight in self.operations.model_dump().items() if weight > 0}
 
     @property
@@ -171,5 +170,4 @@ def load_file(path: Path) -> Workload:
 
 
 def names() -> list[str]:
-    """Return the names of the built-in workloads."""
     return sorted(path.stem for path in FOLDER.glob("*.yaml"))

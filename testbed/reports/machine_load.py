@@ -16,18 +16,18 @@ STALL_MS_MIN = 500
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MachineLoad:
-    """Percentages are of all the CPUs that the run was allowed to use."""
+    """The machine's load during a run. Percentages are relative to all the CPUs that the run may use."""
 
     cpu_percent: int
-    # The part of it that was used by other programs. None if the cluster is not a child of the measuring process.
+    # The part of `cpu_percent` used by other programs. None unless the measuring process started the cluster.
     other_cpu_percent: int | None
-    # The longest time for which the measuring process did not run, as under a CPU quota or while the machine swaps.
+    # The longest time for which the measuring process was not scheduled, for example due to a CPU quota or swapping.
     longest_stall_ms: int
 
     @computed_field  # type: ignore[prop-decorator]
     @property
     def overloaded(self) -> bool:
-        """Whether the times that were measured include much waiting for the machine."""
+        """Whether the machine was so busy that the run's timings are unreliable."""
         return self.cpu_percent >= BUSY_PERCENT_MIN or self.longest_stall_ms >= STALL_MS_MIN
 
     def __str__(self) -> str:

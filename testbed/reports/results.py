@@ -18,8 +18,6 @@ class ResultUnreadable(ValueError):
 
 
 class Versioned(Protocol):
-    """A result with a format version."""
-
     @property
     def format(self) -> int: ...
 

@@ -1,7 +1,7 @@
 """The pytest plugin, for a project that has installed the server but perhaps not pytest-trizone.
 
-Invariant: whichever of the two is installed, a process loads `pytest_trizone` only once, so its classes are identical
-under both names.
+A process loads `pytest_trizone` only once, from whichever distribution is installed. Its classes are therefore
+identical whether they are imported from this module or from `pytest_trizone`.
 """
 
 import sys
@@ -15,7 +15,7 @@ _NAME = "pytest_trizone"
 _SERVER = Path(__file__).parents[1]
 
 if _NAME not in sys.modules and find_spec(_NAME) is None:
-    # The wheel's copy, or the original in the repository. Neither directory may be added to the import path.
+    # Find the wheel's copy or the repository's original, without adding either directory to the import path.
     _spec = PathFinder.find_spec(_NAME, [str(_SERVER), str(_SERVER.parent / "plugins" / "pytest")])
     assert _spec is not None
     assert _spec.loader is not None

@@ -13,15 +13,13 @@ from testbed.histories.features.restores import Restores
 from testbed.histories.features.stream import Stream
 from testbed.histories.features.table import SharedTable
 
-# Enabled and checked in this order. The stream comes first because the others compare themselves with its records.
+# Enabled and checked in this order. Stream comes first because the other checks use its records.
 FEATURES: tuple[type[Feature], ...] = (Stream, Indexes, Function, Expiry, Restores)
 
 _CHECK_INTERVAL_S = 1.0
 
 
 class AllFeatures:
-    """Every feature on one table."""
-
     def __init__(self, table: SharedTable, features: tuple[type[Feature], ...] = FEATURES) -> None:
         self.table = table
         self._features = [feature(table) for feature in features]

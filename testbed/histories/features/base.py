@@ -19,7 +19,7 @@ class FeatureFinding(NamedTuple):
 
     name: str
     problems: list[str]
-    # How many of `unit` were checked. With none, the run has not tested the feature and must not pass.
+    # The number of things checked, in `unit`. If it is 0, the feature was not tested and the run must not pass.
     checked: int
     unit: str
 
@@ -38,5 +38,5 @@ class Feature:
         return []
 
     async def check(self, contents: Contents) -> FeatureFinding:
-        """Compare what the feature did with the table's contents. Called repeatedly, once the load has ended."""
+        """Check the feature against the table's contents. Called repeatedly after the load has ended."""
         raise NotImplementedError

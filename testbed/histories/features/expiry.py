@@ -22,7 +22,7 @@ _PROBABILITY_OF_EXTENSION = 0.3
 
 
 class Expiry(Feature):
-    """A client writes items that expire within seconds, items that must stay, and extends some just in time."""
+    """Writes items that expire within seconds and items that must stay, and extends some expiry times just in time."""
 
     def __init__(self, table: SharedTable) -> None:
         super().__init__(table)
@@ -30,7 +30,7 @@ class Expiry(Feature):
         self._acknowledged: list[Json] = []
 
     async def enable(self) -> None:
-        """Enable time to live in the home region. The other regions must follow."""
+        """Enable time to live in the home region, and wait until it is enabled in every region."""
         members = {"TimeToLiveSpecification": {"Enabled": True, "AttributeName": ATTRIBUTE}}
         await self.table.change("UpdateTimeToLive", members, self._is_enabled)
         # Ensure that at least one item expires, however few writes succeed during the faults.
@@ -42,7 +42,6 @@ class Expiry(Feature):
         return bool(description["TimeToLiveStatus"] == "ENABLED")
 
     def steps(self) -> list[Step]:
-        """Return a single client, which writes to all regions."""
         return [self._write]
 
     async def _write(self) -> None:

@@ -14,8 +14,6 @@ from testbed.histories.streams import by_item
 
 
 class Function(Feature):
-    """Attaches a function to the home region's stream and checks the records that it receives."""
-
     async def enable(self) -> None:
         await self.table.function.attach(self.table.consumers[self.table.home].arn)
 
@@ -29,7 +27,7 @@ class Function(Feature):
 
 
 def delivery_problems(stream: Iterable[Change], received: Iterable[Change]) -> list[str]:
-    """For each item, the first difference between its records in the stream and their first deliveries."""
+    """Describe, for each item, the first difference between its stream records and their first deliveries."""
     expected, found = by_item(stream), by_item(dict.fromkeys(received))
     problems = []
     for key in sorted(expected.keys() | found.keys()):

@@ -18,7 +18,7 @@ class Indexes(Feature):
         return {TAG: "S", self.table.balance: "N"}
 
     async def enable(self) -> None:
-        """Add the indexes in the home region. The other regions must follow."""
+        """Add the indexes in the home region, and wait until every region has them."""
         for attribute, kind in self._key_types.items():
             index = {
                 "IndexName": f"by-{attribute}",

@@ -15,10 +15,9 @@ from testbed.histories.streams import by_item
 
 
 class Restores(Feature):
-    """Checks `SharedTable.restored`."""
+    """Checks the tables in `SharedTable.restored`."""
 
     async def check(self, contents: Contents) -> FeatureFinding:
-        """Compare each restored table with the stream."""
         table = self.table
         chains, final = by_item(table.consumers[table.home].changes), table.texts(contents[table.home])
         problems = [problem for restored in table.restored for problem in self._problems(restored, chains, final)]
@@ -31,7 +30,7 @@ class Restores(Feature):
             following = next(later, None)
             allowed = [following.old if following else final.get(key)]
             if following and key in self.table.transaction_keys:
-                # A transaction counts from its commit time, and each partition logs it a little later.
+                # A transaction is logged slightly after its commit time, so the restore may already include it.
                 allowed.append(following.new)
             if found.get(key) not in allowed:
                 has, had = found.get(key, "nothing"), allowed[0] or "nothing"

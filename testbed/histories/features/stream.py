@@ -24,7 +24,7 @@ class Stream(Feature):
     def __init__(self, table: SharedTable) -> None:
         super().__init__(table)
         self._writers: dict[str, StreamWriter] = {}
-        # Items that were there before the load may have no record.
+        # The items that existed before the load, by region. They may have no stream record.
         self._initial: dict[str, dict[str, str]] = {}
 
     async def enable(self) -> None:

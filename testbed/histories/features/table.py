@@ -18,14 +18,14 @@ from testbed.histories.stream_consumer import Gather, StreamConsumer
 from testbed.histories.stream_records import item_text
 from testbed.histories.stream_writer import SendRequest
 
-# A string attribute that the features' own items have, and no others.
+# A string attribute that only the items written by the features have.
 TAG = "tag"
 
 _RETRY_S = 0.25
 
 
 class GaveUp(Exception):
-    """The cluster did not do something within `SharedTable.patience_s`."""
+    """The cluster did not reach an expected state within `SharedTable.patience_s`."""
 
 
 class FunctionHost(Protocol):
@@ -67,17 +67,15 @@ class SharedTable:
     patience_s: float
     # By region. Filled by the stream feature.
     consumers: dict[str, StreamConsumer] = field(default_factory=dict)
-    # Filled by the workloads that write in transactions, and by the one that restores.
+    # The transaction workloads fill `transaction_keys`, and the backup workload fills `restored`.
     transaction_keys: set[str] = field(default_factory=set)
     restored: list[Restored] = field(default_factory=list)
 
     @property
     def home(self) -> str:
-        """The home region, which runs the function and the restores."""
         return next(iter(self.regions))
 
     def key_text(self, item: Json) -> str:
-        """Return the canonical text of an item's key."""
         return item_text({name: item[name] for name in self.key_of("any")})
 
     async def request(self, region: str, action: str, **members: object) -> Json:
@@ -98,14 +96,14 @@ class SharedTable:
         for region in self.regions:
             while not await is_done(region):
                 if region == self.home and (reply is None or reply.outcome is not Outcome.OK):
-                    # An error may only mean that an earlier attempt with an unknown outcome has worked.
+                    # Ignore errors, which may only mean that an earlier attempt with an unknown outcome succeeded.
                     reply = await self.regions[region](action, {"TableName": self.name, **members})
                 if self.now_s() >= deadline_s:
                     raise GaveUp(f"{action} {members} had no effect in {region}. {reply.error if reply else ''}")
                 await self.sleep(_RETRY_S)
 
     async def scan(self, region: str, index: str = "") -> list[Json]:
-        """All items of the table, by a consistent scan, or all entries of one of its indexes. Raises GaveUp."""
+        """Return all items of the table (with a consistent scan) or all entries of `index`. Raises GaveUp."""
         members: Json = {"IndexName": index} if index else {"ConsistentRead": True}
         pages = Pages(partial(self.request, region, "Scan", **members))
         return [item async for page in pages for item in page["Items"]]

@@ -27,15 +27,12 @@ DATE_HEADER = "X-Amz-Date: 20260101T000000Z\r\n"
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """The parts of an endpoint's URL."""
-
     scheme: str
     host: str
     port: int
 
     @property
     def header(self) -> str:
-        """The value of the Host header for this endpoint."""
         name = f"[{self.host}]" if ":" in self.host else self.host
         return name if self.port == PORTS[self.scheme] else f"{name}:{self.port}"
 
@@ -84,7 +81,7 @@ class HttpDriver:
 
 
 def _tls_context(ca_file: str) -> ssl.SSLContext:
-    """Trusts only `ca_file` if it is given, and otherwise the system's authorities and AWS_CA_BUNDLE."""
+    """Trust only `ca_file` if it is given, and otherwise the system's authorities and AWS_CA_BUNDLE."""
     bundle = ca_file or os.environ.get("AWS_CA_BUNDLE")
     try:
         context = ssl.create_default_context(cafile=ca_file or None)

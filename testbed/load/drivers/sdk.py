@@ -39,7 +39,7 @@ class SdkDriver:
         except ImportError as error:
             reason = f"the Trizone SDK is not installed ({error}); use --via http, or {INSTALL_SDK}"
             raise DriverUnavailable(reason) from error
-        # Only the arguments that are needed, so that an older SDK still works with an open cluster.
+        # Pass only the arguments that are needed, so that an older SDK still works with an open cluster.
         options: dict[str, object] = {"ca_file": access.ca_file} if access.ca_file else {}
         if (key := access.credentials) is not None:
             options["credentials"] = module.Credentials(key.access_key, key.secret, key.token)

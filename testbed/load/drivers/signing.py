@@ -15,7 +15,7 @@ from testbed.load.drivers.http import Writer, address_of
 
 
 def aws_credentials() -> Callable[[], Credentials]:
-    """A source of the credentials that every AWS tool finds: environment, profile or role. Raises DriverUnavailable."""
+    """Return a provider of the default AWS credentials (environment, profile or role). Raises DriverUnavailable."""
     from botocore.session import Session  # type: ignore[import-untyped]
 
     found = Session().get_credentials()
@@ -32,7 +32,6 @@ def aws_credentials() -> Callable[[], Credentials]:
 
 
 def signing_writer(endpoint: str, region: str, credentials: Callable[[], Credentials]) -> Writer:
-    """Return a function that builds signed HTTP requests for `endpoint`."""
     host, clock = address_of(endpoint).header, SystemClock()
 
     def write(action: str, body: bytes) -> bytes:

@@ -38,7 +38,6 @@ def render(result: LoadResult) -> str:
 
 
 def render_comparison(first: LoadResult, second: LoadResult, found: Comparison) -> str:
-    """Render an HTML page that compares two runs."""
     charts = {"rates": figures.rates_of_two(first, second), "curves": figures.curves_of_two(first, second)}
     kinds = dict.fromkeys(one.kind for one in found.differences if one.kind != ALL)
     colors = {kind: figures.kind_color(kind) for kind in kinds}
