@@ -39,7 +39,7 @@ upgrade = typer.Typer()
 
 
 def restart_blockers(status: ClusterStatus, lost: Collection[str] = (), *, with_cache_nodes: bool = False) -> list[str]:
-    """Return the reasons why it is unsafe to stop another node. The nodes in `lost` are ignored."""
+    """Return the reasons why it is unsafe to stop another node. The nodes in `lost` do not have to respond."""
     found = [f"node {node.id} is not responding" for node in status.nodes if not node.up and node.id not in lost]
     for partition in status.partitions:
         if not partition.leader:

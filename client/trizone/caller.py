@@ -209,8 +209,7 @@ class Caller:
             error: TrizoneError
             try:
                 answer = await answered
-                # Keep this router's current time, so that a write rejected for an old timestamp can succeed on any
-                # router.
+                # Record this router's time, so that a write rejected as too old can succeed on any router.
                 self._cluster_time = max(self._cluster_time, connection.cluster_time)
                 if not answer.HasField("failure"):
                     self._retries.succeeded()

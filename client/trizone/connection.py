@@ -20,8 +20,7 @@ from trizone.stubs import api_pb2 as pb
 SESSION = "/trizone.api.v1.Database/Session"
 # A new frame is started when the calls in the current one reach this size.
 FRAME_BYTES_MAX = 1024 * 1024
-# Added to each request's size to limit the calls per frame. A router closes a session that sends over 4,096 in one
-# frame.
+# Added to each request's size to limit the calls per frame. Over 4,096 calls make the router close the session.
 CALL_BYTES = 512
 MESSAGE_BYTES_MAX = 64 * 1024 * 1024
 # The margin that is added to a router's timeout, and the timeout that is assumed if the router reports none.

@@ -180,8 +180,7 @@ class Dialer:
                 f"cannot verify the certificate of {address}: {reason.rstrip('.')}; "
                 "it must be valid for this address and signed by an authority in `ca_file` or AWS_CA_BUNDLE"
             )
-        # An overloaded router also closes connections, so blame the certificate only if this client has never
-        # connected.
+        # An overloaded router also closes connections, so blame the certificate only before a first success.
         if finding is Finding.REJECTS_CLIENT or (finding is Finding.CLOSES and not self._has_connected):
             cause = f"rejects the certificate {security.cert_file}" if security.cert_file else "requires `cert_file`"
             raise TlsError(f"{address} closed the connection after the TLS handshake; it probably {cause}")

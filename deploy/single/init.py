@@ -23,8 +23,7 @@ def fork_init() -> None:
             received = receive(_WAIT_S)
             if received is None or received.number == signal.SIGCHLD:
                 _reap(child)
-            # A terminal sends Ctrl-C to the child directly. Forwarding it would count as a second Ctrl-C and kill the
-            # cluster.
+            # The child gets a terminal's Ctrl-C directly, and a second Ctrl-C would kill the cluster.
             elif not received.is_from_keyboard:
                 os.kill(child, received.number)
 

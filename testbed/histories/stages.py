@@ -98,8 +98,7 @@ def list_stages(calls: Sequence[Call]) -> Stages:
 def check_stages(stages: Stages) -> None:
     """Raise NoValidOrder if the order of the stages contradicts real time."""
     count = len(stages.adders)
-    # For each stage, the last call invoked in any earlier stage. The stage's calls must not return before that
-    # invocation.
+    # For each stage, the last call invoked in an earlier stage. The stage's calls must return after it began.
     latest: list[Call | None] = [None] * (count + 1)
     current: Call | None = None
     for stage in range(count):

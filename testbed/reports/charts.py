@@ -34,8 +34,7 @@ def stacked(rows: Mapping[str, int], span_s: tuple[float, float]) -> dict[str, A
         "xaxis": {
             "title": {"text": "seconds since the workload started"},
             "range": list(span_s),
-            # Do not anchor to the last row, because plotly omits a row without data and would move the axis to the
-            # first.
+            # Do not anchor to the last row: plotly omits an empty row, and the axis would jump to the first.
             "anchor": "free",
             "position": 0,
             "zeroline": False,
