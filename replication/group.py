@@ -37,8 +37,8 @@ class ReplicationSettings:
     log_bytes_kept: int = 16 * 1024 * 1024
     snapshot_chunk_bytes: int = 256 * 1024
     snapshot_window_chunks: int = 4
-    # The speed limits of a snapshot to a learner, while all voters are present and while one is missing. Snapshots to
-    # voters are not limited.
+    # The speed limit of a snapshot to a learner. `repair_bytes_per_s` applies instead while a voter is missing.
+    # Snapshots to voters are not limited.
     learner_bytes_per_s: int = 1 << 40
     repair_bytes_per_s: int = 1 << 40
     # Whether every response of a follower grants a lease for the minimum election timeout.
@@ -63,7 +63,7 @@ class ReplicaParts:
     settings: ReplicationSettings
 
     def use_settings(self, settings: ReplicationSettings) -> None:
-        """Change the sizes of the log and of the append window. All other settings must stay the same."""
+        """Replace the settings. Only the sizes of the log and of the append window may differ."""
         self.settings = settings
 
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 
 from wire import replication_pb2
 
-# A leader commits by its followers' acknowledgements, so it needs at least one other voter.
+# A leader commits only on a follower's acknowledgement, so it needs at least one other voter.
 VOTERS_MIN = 2
 
 
@@ -45,9 +45,7 @@ class Refusal(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Membership:
-    """The sorted node ids of a group's members. `index` is that of the defining log entry, or 0 for the initial
-    members.
-    """
+    """A group's members, as sorted node ids. `index` is the defining log entry's index, or 0 at founding."""
 
     voters: tuple[str, ...] = ()
     learners: tuple[str, ...] = ()
@@ -55,7 +53,6 @@ class Membership:
 
     @property
     def members(self) -> tuple[str, ...]:
-        """Voters and learners, sorted."""
         return tuple(sorted(self.voters + self.learners))
 
     @property
@@ -85,7 +82,6 @@ class Membership:
         return Membership(tuple(sorted(voters)), tuple(sorted(learners)))
 
     def at(self, index: int) -> Membership:
-        """Return a copy with the given log index."""
         return replace(self, index=index)
 
 
@@ -103,7 +99,7 @@ def from_wire(source: replication_pb2.Membership) -> Membership:
 
 
 def to_entry(membership: Membership) -> bytes:
-    """Encode a membership as the body of a log entry. The index is omitted, because the entry has its own."""
+    """Encode a membership as the body of a log entry. The index is omitted, because it is the entry's index."""
     return to_wire(membership.at(0)).SerializeToString(deterministic=True)
 
 

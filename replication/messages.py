@@ -1,7 +1,7 @@
 """The messages between the replicas of a group, and their encoding.
 
-Invariant: every message of a group carries its term, so that a stale one can be recognized. pysyncobj's own
-acknowledgements carry none.
+Invariant: every message of a group carries its term, so that a stale message can be recognized. pysyncobj's own
+acknowledgements carry no term.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class Kind(enum.IntEnum):
     APPEND_OK = 3
     # The log has no matching entry at `index`. If `index` is 0, this only shows that the follower is alive.
     APPEND_REJECTED = 4
-    # The request had an earlier term than `term`.
+    # The request's term was lower than the responder's `term`.
     STALE_TERM = 5
     # In both requests, (`index`, `log_term`) is the end of the candidate's log.
     VOTE_REQUEST = 6
@@ -48,13 +48,13 @@ class Kind(enum.IntEnum):
     SNAPSHOT_CHUNK = 13
     SNAPSHOT_ACK = 14
     # A replica that lost its disk sends a request. The leader checks its leadership with every other voter, and then
-    # sends a grant: the rebuild ends when the log reaches `index` and `commit_index` is applied.
+    # sends a grant. The rebuild ends when the replica's log reaches the grant's `index` and it has applied
+    # `commit_index`.
     REBUILD_REQUEST = 18
     REBUILD_CHECK = 19
     REBUILD_CHECK_OK = 20
     REBUILD_GRANTED = 21
-    # A replica that the catalog no longer lists asks whether it is still a member. `index` is the leader's commit
-    # index.
+    # A replica that the catalog no longer lists asks if it is a member. The response's `index` is the commit index.
     MEMBER_QUERY = 22
     NOT_A_MEMBER = 23
     # Messages for many groups at once (replication.batching). `chunk` has one fixed-size record per group.
@@ -78,7 +78,8 @@ RESPONSES: Final = frozenset(
         *(Kind.REBUILD_REQUEST, Kind.REBUILD_CHECK_OK),
     )
 )
-# The wire format has one `flag` and one `sequence` for all kinds. These tables name the field that each one carries.
+# The wire format has one `flag` and one `sequence` for all kinds. These tables map each kind to the Message attribute
+# that is sent in those fields.
 FLAG_FIELDS: Final = {
     Kind.APPEND: "is_commit_only",
     Kind.APPEND_OK: "is_rebuilding",
@@ -155,7 +156,7 @@ class Message:
         self.payloads = payloads
         # The append only announces a commit, and needs no response.
         self.is_commit_only = is_commit_only
-        # The follower is being rebuilt, so its response is good only for flow control.
+        # The follower is being rebuilt, so its response counts only for flow control.
         self.is_rebuilding = is_rebuilding
         # Routers read from the follower.
         self.serves_reads = serves_reads
@@ -175,7 +176,7 @@ class Message:
         self.is_last_chunk = is_last_chunk
         # False if the follower needs the snapshot from its start again.
         self.is_accepted = is_accepted
-        # Identifies one rebuild of a replica. An intact voter sends 0. A vote carries it in place of `index`.
+        # Identifies one rebuild of a replica. An intact voter sends 0. On the wire, a vote carries it in `index`.
         self.nonce = nonce
         self.check_round = check_round
 
@@ -233,7 +234,7 @@ class CorruptMessage(Exception):
 
 
 class UnknownKind(Exception):
-    """A message is from a newer version of Trizone. It is skipped, and its sender must cope without a response."""
+    """A message is from a newer version of Trizone. It is skipped without a response."""
 
 
 _WITH_CHUNK: Final = frozenset(
@@ -290,7 +291,7 @@ def decode(source: replication_pb2.RaftMessage) -> PeerMessage:
 
 
 def _check_shared(message: Message) -> None:
-    """Reject truncated records now. Later, they would stop the process instead of closing the stream."""
+    """Raise CorruptMessage for truncated records. If found later, they would stop the process, not just the stream."""
     if message.kind is Kind.APPENDS_OK:
         is_complete = len(message.chunk) % SHARED_ACKNOWLEDGEMENT.size == 0
     else:

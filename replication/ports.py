@@ -16,8 +16,6 @@ FrozenScan = Callable[[bytes, bytes], Iterator[tuple[bytes, bytes]]]
 
 
 class Family(enum.IntEnum):
-    """The column families of a node's store."""
-
     LOG = 0
     DATA = 1
     META = 2
@@ -53,7 +51,7 @@ class Store(StoreReader, Protocol):
     """
 
     def freeze(self, family: Family) -> FrozenScan:
-        """Return a way to scan the family as it is now. Keeping it pins the family's memtable and files."""
+        """Return a function that scans the family as it is now. Holding the function pins the memtable and files."""
         ...
 
     def put(self, family: Family, key: bytes, value: bytes) -> None: ...
@@ -96,13 +94,11 @@ class StateMachine(Protocol):
         ...
 
     def apply(self, index: int, payload: bytes) -> object:
-        """Add a committed entry's effects to the write batch, and record `index`. Must be deterministic and never
-        fail.
-        """
+        """Add a committed entry's effects to the batch, and record `index`. Must be deterministic and total."""
         ...
 
     def recover_from_quorum_loss(self) -> int:
-        """Continue from a state whose later entries may have been lost, without reusing any id or version they issued.
+        """Accept this state although later entries may be lost, and skip the ids and versions that they may have used.
 
         Returns the time of the last surviving write, in milliseconds since the Unix epoch.
         """
@@ -113,7 +109,7 @@ class StateMachine(Protocol):
         ...
 
     def release_entries(self, last_index: int) -> None:
-        """Save whatever is still needed from the applied entries up to `last_index`. The current batch deletes them."""
+        """Save any data still needed from the entries up to `last_index`, because the current batch deletes them."""
         ...
 
     def flush(self) -> None:
@@ -125,7 +121,7 @@ class StateMachine(Protocol):
         ...
 
     def begin_install(self) -> StateInstaller:
-        """Start staging a new state, and discard any unfinished one."""
+        """Start staging a snapshot, and discard any unfinished earlier staging."""
         ...
 
 
@@ -133,7 +129,7 @@ class Host(Protocol):
     """The node, as seen by its Raft groups."""
 
     def send(self, group_id: int, target: str, message: Message, *, durable: bool) -> None:
-        """Send a message. A durable one is held until everything in the journal so far is synced."""
+        """Send a message. If `durable` is set, hold it until all journal writes so far are synced."""
         ...
 
     def journal_changed(self, group_id: int) -> None:

@@ -21,7 +21,8 @@ _WINDOWS_SHARE = 0.10
 _REQUESTS_SHARE = 0.15
 # The peak number of memtables. Full ones wait for a flush while new ones fill, in both the log and the item family.
 _MEMTABLES = 6
-# A log can grow to this multiple of its usual size while a follower catches up (replication.raft.truncation).
+# The growth of a log, as a multiple of its usual size, to budget for while followers catch up
+# (replication.raft.truncation).
 _LOG_GROWTH_FACTOR = 4
 # An entry in flight to a follower exists in the frame, in its encoded form and in gRPC's buffers.
 _COPIES_IN_FLIGHT = 3

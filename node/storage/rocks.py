@@ -262,7 +262,7 @@ class RocksStore(_RocksReader):
     def _begin_flush(self) -> None:
         """Flush all families in the background, unless the previous flush is still running.
 
-        Otherwise a rarely written family would retain every log file since its own last flush.
+        If families were flushed separately, a rarely written family would retain every log file since its last flush.
         """
         if self.is_flushing:
             return
@@ -275,7 +275,7 @@ class RocksStore(_RocksReader):
         self.flush_all()
         if self._is_large or int(self.property_text(Family.DATA, "live-sst-files-size") or 0) < self._large_from_bytes:
             return
-        # This writes a file. If the disk is full or broken, the next batch reports it.
+        # `set_options` writes a file. If the disk is full or broken, the next batch reports that.
         with contextlib.suppress(Exception):
             files, level_bytes = str(_FILES_OF_LARGE_STORE), str(self._large_from_bytes)
             options = {"level0_file_num_compaction_trigger": files, "max_bytes_for_level_base": level_bytes}
@@ -290,18 +290,19 @@ class RocksStore(_RocksReader):
         return any(self.property_text(family, "num-immutable-mem-table") != "0" for family in Family)
 
     def flush_all(self) -> None:
-        """Flush all families atomically. Blocks without the interpreter lock; a failure makes the next write fail.
+        """Flush all families atomically. Blocks, but releases the GIL. A failure makes the next write fail.
 
-        rocksdict's `flush` covers one family, even with `atomic_flush`. A manual compaction first flushes all of them,
-        and this one has nothing else to do: no key is in its range.
+        rocksdict's `flush` covers one family, even with `atomic_flush`. A manual compaction first flushes all families,
+        so this method compacts an empty key range.
         """
         self._families[Family.META].compact_range(None, b"")
-        # The next flush may reuse the log that this one has replaced. The next sync reports a drive that fails.
+        # Flush the drive's cache, because the next flush may recycle the log that is now obsolete. If the drive fails,
+        # the next sync reports it.
         with contextlib.suppress(OSError):
             self._flush_drive(self._folder)
 
     def _size_flushes(self) -> None:
-        # Estimate what a compaction would rewrite. Deleted rows are excluded, and so is LOG, which is compacted least.
+        # Estimate what a compaction would rewrite. Deleted rows are excluded, and so is LOG, which is rarely compacted.
         sizes = [self.property_text(family, "estimate-live-data-size") for family in Family if family is not Family.LOG]
         self._slots = self._largest_slots.sized_for(sum([int(size or 0) for size in sizes]))
         self._flush_from = IN_SLOT_FROM * self._slots.memtable_bytes
@@ -320,7 +321,7 @@ class RocksStore(_RocksReader):
     def compact(self, family: Family, start: bytes, end: bytes, *, rewrites_all: bool = False) -> None:
         """Reclaim the space of deleted rows in a range. Blocks, but releases the GIL. Raises StoreError.
 
-        Without `rewrites_all`, a file that overlaps no other is only moved, and keeps its tombstones.
+        Without `rewrites_all`, a file that overlaps no other file is only moved down a level, and keeps its tombstones.
         """
         options = rocksdict.CompactOptions()
         if rewrites_all:
@@ -335,7 +336,6 @@ class RocksStore(_RocksReader):
         return self._families[family].property_value(f"rocksdb.{name}") or ""
 
     def table_files(self) -> list[dict[str, Any]]:
-        """RocksDB's descriptions of the table files of all families."""
         return self._db.live_files()
 
     def log_bytes(self) -> int:
@@ -348,7 +348,7 @@ class RocksStore(_RocksReader):
         if self._flush is not None:
             self._flush.join()
         if self._families:
-            # rocksdict flushes each family separately when it is released: leave it nothing to flush.
+            # On close, rocksdict flushes each family separately. Flush them atomically first, so that nothing is left.
             self.flush_all()
         self._families.clear()
         self._handles.clear()
@@ -450,7 +450,7 @@ class RocksView(_RocksReader):
         return iter(()) if family in self._lost else super().scan_back(family, start, end)
 
     def _unreadable(self, error: Exception) -> StoreError:
-        # Show the store's real directory in the message, not that of the links.
+        # Show the store's real directory in the message, not the temporary directory.
         return super()._unreadable(Exception(self._links.with_real_paths(str(error))))
 
     def close(self) -> None:

@@ -2,7 +2,7 @@
 
 Invariant: a prefix is deleted as a whole only by its last user, and is not given to a new generation before then.
 
-    META `u group(4)`    the prefix of the group's rows, if it has shared them since its last snapshot
+    META `u group(4)`    the prefix of the group's rows, if it has shared a prefix since its last snapshot
 """
 
 from __future__ import annotations
@@ -17,7 +17,6 @@ _END: Final = b"v"
 
 
 def stored_prefixes(store: StoreReader) -> dict[int, bytes]:
-    """The shared prefixes by group, as of the last written batch."""
     return {int.from_bytes(key[1:], "big"): prefix for key, prefix in store.scan(Family.META, _START, _END)}
 
 
@@ -39,12 +38,14 @@ class SharedPrefixes:
         return prefix in self.by_group.values()
 
     def in_range_of(self, group_id: int) -> list[bytes]:
-        """The prefixes in use that belong to generations of this group, in order. The group itself may have left."""
+        """Return the group's own prefixes that hold any partition's shared rows, in order, even if the group has
+        left.
+        """
         start, end = keyspace.group_range(group_id)
         return sorted({prefix for prefix in self.by_group.values() if start <= prefix < end})
 
     def free_generation(self, group_id: int, first: int) -> int:
-        """The group's first generation from `first` on whose prefix is not in use."""
+        """Return the group's lowest generation number, starting at `first`, whose prefix is not in use."""
         used = self.in_range_of(group_id)
         while keyspace.prefix(group_id, first) in used:
             first += 1

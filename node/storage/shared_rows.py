@@ -1,7 +1,7 @@
 """Reads and deletes one partition's share of the rows under a prefix that several partitions use.
 
-Such rows have a *head*, followed by a ring hash. The head is the prefix and a table id, or the prefix and a time bucket
-of tokens. A share is therefore one key range for each head. An empty `end` stands for the end of the ring.
+The key of such a row is a *head* followed by a ring hash. The head is the prefix plus a table id, or the prefix plus a
+token bucket. A share is therefore one key range for each head. An empty `end` stands for the end of the ring.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from replication.ports import Family, FrozenScan, Store
 
 
 class Section(NamedTuple):
-    """The keys of one column family that have a ring hash after a head of `head_bytes`."""
+    """A key range of one column family in which every key is a head of `head_bytes` followed by a ring hash."""
 
     family: Family
     start: bytes
@@ -34,12 +34,12 @@ def tokens_section(prefix: bytes) -> Section:
 
 
 def span(head: bytes, first_hash: bytes, end: bytes) -> tuple[bytes, bytes]:
-    """The keys under one head whose hashes are in a range."""
+    """Return the key range under `head` for the hashes in [first_hash, end)."""
     return head + first_hash, head + end if end else keyspace.after(head)
 
 
 def heads_in(scan: FrozenScan, section: Section) -> Iterator[bytes]:
-    """The heads that have rows of any partition. It takes one seek for each."""
+    """Yield each head in the section that has rows of any partition, using one seek per head."""
     position = section.start
     while (first := next(scan(position, section.end), None)) is not None:
         head = first[0][: section.head_bytes]
@@ -48,13 +48,13 @@ def heads_in(scan: FrozenScan, section: Section) -> Iterator[bytes]:
 
 
 def share_of(scan: FrozenScan, section: Section, first_hash: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
-    """The pairs of a section whose hashes are in a range."""
+    """Yield the section's pairs whose hashes are in [first_hash, end)."""
     for head in heads_in(scan, section):
         yield from scan(*span(head, first_hash, end))
 
 
 def delete_share(store: Store, prefix: bytes, first_hash: bytes, end: bytes) -> None:
-    """Add the deletion of all rows in a range to the batch, which must not contain any of them."""
+    """Add the deletion of the rows with hashes in [first_hash, end) to the batch, which must not hold such rows."""
     for section in (tables_section(prefix), tokens_section(prefix)):
         for head in heads_in(partial(store.scan, section.family), section):
             store.delete_range(section.family, *span(head, first_hash, end))

@@ -40,7 +40,7 @@ class SyncedMark:
     def close(self) -> None:
         """Sync and close the file. Idempotent."""
         if self._handle >= 0:
-            # A disk that fails this sync has failed the log's too, and a mark that lags is safe.
+            # Ignore a failure: the log's sync has then failed too, and a mark that lags is safe.
             with contextlib.suppress(OSError):
                 sync_file(self._handle)
             os.close(self._handle)
@@ -77,7 +77,7 @@ class KeptLogs:
 
     def keep(self) -> None:
         """Link every log file. A failure to link is ignored, because it only loses evidence."""
-        # Links may remain from an open that did not finish. The store still has those files itself.
+        # Remove links left by an unfinished open. Nothing is lost, because the store still has those log files.
         self.drop()
         self.folder.mkdir()
         for log in self._store.glob("*.log"):

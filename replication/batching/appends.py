@@ -1,6 +1,6 @@
 """Combines the appends of a node's groups into one message per follower, and likewise the acknowledgements.
 
-Under load, nearly every turn gives each group one new entry, for a follower that has all earlier ones.
+Under load, nearly every turn gives each group one new entry, for a follower that has all earlier entries.
 
 Invariants: each record is equivalent to an APPEND of one entry, or to an APPEND_OK. The acknowledgement is sent after
 the sync that covers the entries. A record that does not qualify for the fast path is handled as the equivalent message.
@@ -17,8 +17,6 @@ from replication.raft.replica import RaftReplica
 
 
 class _Batch:
-    """The appends to send to one node in this turn."""
-
     __slots__ = ("headers", "payloads")
 
     def __init__(self) -> None:

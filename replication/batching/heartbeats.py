@@ -1,8 +1,8 @@
 """Combines the heartbeats of a node's quiet groups into one message per follower, and likewise the responses.
 
-A group is quiet when its followers have the whole log and it is all committed. Its own heartbeats would cost a message,
-a turn and two responses per follower, ten times a second. Instead, the node sends one round for all quiet groups, and
-sends its responses to other nodes with its next round.
+A group is quiet when its followers have the whole log and all of it is committed. Separate heartbeats would cost each
+group a message, a turn and two responses per follower, ten times a second. Instead, the node sends one round for all
+quiet groups. Its responses to other nodes' rounds go out with its own next round.
 
 Invariants: a shared heartbeat is equivalent to an empty APPEND at the end of a fully committed log. If it carries
 anything new for a follower, it is handled as that append. While the node is quiescent, its groups are not updated at
@@ -64,7 +64,6 @@ class Heartbeats:
         self._send = send
         self._deliver = deliver
         self._peers: dict[str, _Peer] = {}
-        # When the next round is due.
         self.next_at = 0.0
         self._is_quiescent = False
         # Whether the last records cover every group, so that rounds are repeated without updating the groups.
@@ -72,7 +71,7 @@ class Heartbeats:
 
     # ------------------------------------------------------------------ rounds
     def begin_round(self, now: float) -> None:
-        """Send a heartbeat to the followers of every quiet group."""
+        """Send one combined heartbeat to each follower of the quiet groups, along with any pending responses."""
         self._schedule(now)
         records: dict[str, bytes] = {}
         covered = 0

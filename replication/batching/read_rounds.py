@@ -3,9 +3,10 @@
 A leader must confirm its leadership with a majority before it serves a strong read. In one turn, all groups of a node
 usually ask the same follower.
 
-Invariants: a response lists the groups that follow the sender, each with the requested term and round. An omitted group
-means nothing. Each group counts its own confirmations (replication.raft.read_barrier). A request with a send time also
-asks for short leases, and a response that echoes the time grants them. Versions without short leases do not echo it.
+Invariants: a response lists the groups in which the responder follows the requester, each with the requested term and
+round. Omitting a group is not a rejection. Each group counts its own confirmations (replication.raft.read_barrier). A
+request with a send time also asks for short leases, and a response grants them by echoing the time. Releases without
+short leases never echo it.
 """
 
 from __future__ import annotations
@@ -31,14 +32,14 @@ class ReadRounds:
         asks_for_leases: bool = False,
         other_clocks: Set[str] = frozenset(),
     ) -> None:
-        """`other_clocks` is a live set of the nodes on other hosts. Leases from them would not be safe to rely on."""
+        """`other_clocks` is a live set of the nodes on other hosts. Their clocks differ, so no lease is requested."""
         self._other_clocks = other_clocks
         self._groups = groups
         self._send = send
         self._asks_for_leases = asks_for_leases
 
     def begin(self, group_ids: Iterable[int], now: float) -> None:
-        """Start the rounds that the reads of these groups are waiting for, and resend those that may have been lost."""
+        """Start the read rounds that these groups are waiting for, and resend any round that may have been lost."""
         requests: dict[str, list[bytes]] = {}
         for group_id in group_ids:
             group = self._groups[group_id]
@@ -53,7 +54,7 @@ class ReadRounds:
             self._send(follower, ALL_GROUPS, Message(Kind.READ_ROUNDS, 0, sent_at=sent_at, chunk=b"".join(rounds)))
 
     def on_request(self, sender: str, message: Message) -> None:
-        """Confirm the sender's leadership of each requested group in which this node follows it."""
+        """Confirm the sender's leadership for each requested group in which this node follows the sender."""
         confirmed: list[bytes] = []
         for group_id, term, number in _ROUND.iter_unpack(message.chunk):
             group = self._groups.get(group_id)

@@ -1,7 +1,7 @@
-"""Starts the log of a group that is created by an entry of another group.
+"""Starts the log of a child group, which is created by an entry in its parent group's log.
 
-Every voter that applies that entry writes the same start, so the new group begins as if all of them had installed one
-snapshot (docs/decisions/0042).
+Every voter that applies that entry writes the same initial state, so the child begins as if all its voters had
+installed one snapshot (docs/decisions/0042).
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from replication.ports import Family, Store
 
 
 def can_create_group(store: Store, group_id: int, parent: GroupJournal, index: int) -> bool:
-    """Whether this node has never had the group, and no previous replica of its parent here had reached `index`."""
+    """Whether this node has never had the group, and no deleted replica of the parent here had reached `index`."""
     return store.get(Family.META, membership_key(group_id)) is None and not parent.previous_replica_reached(index)
 
 
@@ -32,10 +32,10 @@ def create_group(
 
 
 def inherit_mark(store: Store, group_id: int, parent: GroupJournal) -> None:
-    """Copy the parent's rebuild marks to the group. The parent must be applying the creating entry for the first time.
+    """Copy the parent's rebuild marks to the group. Requires that the parent applies the split for the first time.
 
     A rebuild of the parent ends only after it has applied everything that the lost disk had. If the parent is not being
-    rebuilt, the entry is therefore new to this node, which cannot have voted in the new group.
+    rebuilt, the split is therefore new to this node, which cannot have voted in the new group.
     """
     clear_mark(store, group_id)
     if parent.rebuild_nonce is not None:

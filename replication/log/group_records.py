@@ -5,7 +5,7 @@ If the node rejoins the group, it must not vote twice in a term, or for a log th
 
 Records in META:
 - `m group(4)` -> `version(1) crc(4) state(1) Membership`: the membership at the base of the log. State 1 is a
-  tombstone, which keeps the catalog's placement from recreating the replica.
+  tombstone, which keeps the initial placement from recreating the replica.
 - `f group(4)` -> `version(1) crc(4) term(8) index(8)`: the floor, which is the last log position of a deleted replica.
 - `k group(4)` -> `version(1) crc(4) Membership`: the newest membership that this node has seen in the catalog.
 """
@@ -69,7 +69,6 @@ def put_known_membership(store: Store, group_id: int, membership: Membership) ->
 
 
 def stored_groups(store: StoreReader) -> set[int]:
-    """The groups that have a replica in this store."""
     return {group_id for group_id, is_here in _records(store) if is_here}
 
 
@@ -85,7 +84,7 @@ def _records(store: StoreReader) -> list[tuple[int, bool]]:
 
 
 def read_floor(store: StoreReader, group_id: int) -> tuple[int, int]:
-    """The last term and index of a replica that was deleted here, or (0, 0) if none was. Raises JournalCorrupt."""
+    """Return the last term and index of the group's deleted replica, or (0, 0) if none. Raises JournalCorrupt."""
     record = store.get(Family.META, floor_key(group_id))
     if record is None:
         return 0, 0
@@ -96,7 +95,7 @@ def read_floor(store: StoreReader, group_id: int) -> tuple[int, int]:
 def retire(store: Store, group_id: int, floor: tuple[int, int]) -> None:
     """Add the deletion of a replica's log to the write batch, and keep its term and vote.
 
-    `floor` is the term and index of the newest entry that it ever had. The caller deletes the state machine's data.
+    `floor` is the term and index of the newest entry that the replica ever had. The caller deletes the replica's rows.
     """
     store.put(Family.META, floor_key(group_id), seal(floor_key(group_id), _POSITION.pack(*floor)))
     store.delete_range(Family.LOG, *log_range(group_id))

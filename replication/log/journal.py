@@ -45,7 +45,7 @@ from replication.membership import Membership, first_membership, from_entry
 from replication.messages import LogEntry
 from replication.ports import Family, Host, Store
 
-# Importing pysyncobj replaces this function, for the whole process, with one that works only on Windows.
+# Undo a patch: importing pysyncobj replaces this function, process-wide, with a version that works only on Windows.
 socket.inet_ntop = _socket.inet_ntop
 
 _TERM: Final = struct.Struct("<Q")
@@ -55,7 +55,7 @@ _crc32: Final = zlib.crc32
 # The first byte of a payload is pysyncobj's command type. This type marks a membership entry.
 MEMBERSHIP: Final = 2
 MEMBERSHIP_TYPE: Final = bytes((MEMBERSHIP,))
-# Larger than any index. It means that no entry has been removed since the sync started.
+# The value of `_replaced_from` if no entry has been removed since the sync started. Larger than any index.
 _NONE_REPLACED: Final = 1 << 62
 
 
@@ -103,7 +103,7 @@ class GroupJournal(Journal):
         if stored is None:
             put_membership(store, group_id, self._memberships[0])
             host.journal_changed(group_id)
-        # The time since which writes may be permanently missing after a recovery, or 0.
+        # After a recovery from quorum loss, the Unix time in ms since which writes may be missing. Otherwise 0.
         self.missing_since_ms = decode_loss(store.get(Family.META, loss_key(group_id)), group_id)
         self._load()
         self._cache_ends()
@@ -136,11 +136,11 @@ class GroupJournal(Journal):
 
     @property
     def covers_previous_replica(self) -> bool:
-        """Whether the log is at least as new as that of any previous replica of the group on this node."""
+        """Whether the log is at least as new as the log of any deleted replica of the group on this node."""
         return (self.last_term, self.last_index) >= self._floor
 
     def previous_replica_reached(self, index: int) -> bool:
-        """Whether the log of a previous replica of the group on this node had reached `index`."""
+        """Whether the log of a deleted replica of the group on this node had reached `index`."""
         return self._floor[1] >= index
 
     def ends_with(self, index: int, term: int) -> bool:
@@ -161,7 +161,7 @@ class GroupJournal(Journal):
         return next(membership for membership in reversed(self._memberships) if membership.index <= index)
 
     def memberships_since(self, index: int) -> list[Membership]:
-        """The membership in effect at `index`, and all later ones."""
+        """Return the membership in effect at `index`, followed by all later memberships."""
         return [self.membership_at(index), *[one for one in self._memberships if one.index > index]]
 
     def _add_membership(self, command: bytes, index: int) -> None:
@@ -171,7 +171,7 @@ class GroupJournal(Journal):
             raise JournalCorrupt(f"group {self._group_id}: entry {index} has an invalid membership") from error
 
     def _fold_memberships(self, membership: Membership) -> None:
-        """Make `membership` the one at the base, and drop the earlier ones."""
+        """Make `membership` the base's membership, and drop the memberships that it supersedes."""
         if membership != self._memberships[0]:
             put_membership(self._store, self._group_id, membership)
         self._memberships = [membership, *[one for one in self._memberships[1:] if one.index > membership.index]]
@@ -247,7 +247,7 @@ class GroupJournal(Journal):
         self._cache_ends()
 
     def reset(self, index: int, term: int, membership: Membership) -> None:
-        """Restart the log after a snapshot at (`index`, `term`) with `membership`. A tail that matches it is kept."""
+        """Restart the log after a snapshot at (`index`, `term`). Later entries are kept if the log has that entry."""
         position = index - self.first_index
         if 0 <= position < len(self.entries) and self.entries[position][2] == term:
             self.deleteEntriesTo(position)

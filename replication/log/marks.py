@@ -2,7 +2,7 @@
 
 Invariants: a marked replica does not vote in an ordinary election, and does not count towards a quorum. The mark is
 durable before the replica sends its first message. It is removed only in the write batch that completes the rebuild
-(replication.raft.rebuild), or a recovery that this replica has won.
+(replication.raft.rebuild), or that completes a recovery which this replica has won.
 
 Records: META `r group(4)` -> `version(1) nonce(8)`: the rebuild mark. The nonce distinguishes successive losses.
          META `c group(4)` -> empty: in addition to the rebuild mark, if only the tail of the log was lost.
@@ -31,9 +31,10 @@ def mark_rebuilding(store: Store, groups: Iterable[int], nonce: int) -> None:
 
 
 def mark_lost_tail(store: Store, groups: Iterable[int], stored: Container[int], nonce: int) -> None:
-    """Mark `groups` in a store that lost its latest writes. The store has an earlier state of those in `stored`.
+    """Mark `groups` for rebuild in a store that lost its latest writes.
 
-    A group that had lost everything before, and has not been rebuilt since, stays marked as lost.
+    Groups in `stored` still have an older state and also get the lost-tail mark, unless they already await a full
+    rebuild.
     """
     for group_id in groups:
         if group_id in stored and (read_mark(store, group_id) is None or has_lost_tail_mark(store, group_id)):

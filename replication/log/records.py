@@ -20,7 +20,7 @@ SEALED_TERM: Final = struct.Struct("<BIQ")
 _COMMAND_START: Final[int] = SEALED_TERM.size
 _GROUP: Final = struct.Struct(">I")
 _SEAL: Final = struct.Struct("<BI")
-# Written until storage format 3, without a checksum.
+# Storage formats up to 3 wrote records with this version, which has no checksum.
 UNSEALED_VERSION: Final = 1
 RECORD_VERSION: Final = 2
 # The base of a new log: index 1, term 0.
@@ -34,7 +34,6 @@ class JournalCorrupt(Exception):
 
 
 def hard_state_key(group_id: int) -> bytes:
-    """The META key of the term and vote."""
     return b"h" + _GROUP.pack(group_id)
 
 
@@ -44,12 +43,11 @@ def base_key(group_id: int) -> bytes:
 
 
 def membership_key(group_id: int) -> bytes:
-    """The META key of the membership at the log's base."""
     return b"m" + _GROUP.pack(group_id)
 
 
 def membership_keys() -> tuple[bytes, bytes]:
-    """The half-open range of the membership keys of all groups."""
+    """Return the half-open range of the META keys of all groups' base memberships."""
     return b"m", b"n"
 
 
@@ -68,7 +66,6 @@ def known_membership_key(group_id: int) -> bytes:
 
 
 def rebuild_key(group_id: int) -> bytes:
-    """The META key of the mark of a replica that lost its disk."""
     return b"r" + _GROUP.pack(group_id)
 
 
@@ -83,7 +80,6 @@ def loss_key(group_id: int) -> bytes:
 
 
 def log_range(group_id: int) -> tuple[bytes, bytes]:
-    """The half-open range of a group's keys in LOG."""
     return LOG_KEY.pack(group_id, 0), LOG_KEY.pack(group_id + 1, 0)
 
 

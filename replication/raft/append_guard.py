@@ -71,7 +71,7 @@ def check_append(
 
 
 def _start_of_term(log: Sequence[LogEntry], position: int, commit_index: int) -> int:
-    """The first uncommitted index of the term at `position`, so that each round trip skips a whole diverged term."""
+    """Return the first uncommitted index of the term at `position`, so that one round trip skips a diverged term."""
     term = log[position][2]
     while position > 1 and log[position - 1][2] == term and log[position - 1][1] > commit_index:
         position -= 1

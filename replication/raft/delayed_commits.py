@@ -17,7 +17,7 @@ _STEPS: Final = 64
 class DelayedCommits:
     def __init__(self) -> None:
         self.delay_s = 0.0
-        # The arrival time of the first commit and the last index of each step, oldest first.
+        # For each step, oldest first: when its first commit arrived, and its last index.
         self._held: deque[tuple[float, int]] = deque()
 
     def set_delay(self, delay_s: float) -> None:

@@ -21,9 +21,9 @@ from replication.raft.read_barrier import SHORT_LEASE_S
 from replication.raft.timeouts import ElectionTimeouts
 
 # The first pre-votes are about one heartbeat apart, because the other voters may have heard from the leader slightly
-# later. After these, a replica that is cut off waits a full election timeout between attempts.
+# later. After this many attempts, an isolated replica waits a full election timeout between attempts.
 QUICK_PRE_VOTES_MAX: Final = 5
-# After granting a pre-vote, a follower waits this many heartbeats before it starts one of its own.
+# After granting a pre-vote, a follower waits this many heartbeats before it starts its own pre-vote.
 _YIELD_HEARTBEATS: Final = 2
 
 
@@ -40,7 +40,7 @@ class Election:
         # The number of pre-votes started since the leader was lost.
         self.pre_vote_attempts = 0
         self._votes: set[str] = set()
-        # A random number that votes must echo. It keeps a vote from electing a candidate that has since lost its disk.
+        # A random number that votes must echo, so that a delayed vote cannot elect a candidate that has lost its disk.
         self.candidacy = 0
         self._accepts_transfer = True
         # Before a restart, this replica may have been part of a leader's lease. It therefore starts as if it had just
@@ -80,7 +80,7 @@ class Election:
         return now - self.leader_contact_at < self._parts.settings.election_timeout_min_s or now < self.promised_until
 
     def on_stream_closed(self, peer: str) -> None:
-        """Start a pre-vote soon if `peer` is the leader, unless long leases require waiting for the full timeout."""
+        """Start a pre-vote soon if `peer` is the leader. With `read_lease`, the full election timeout must pass."""
         if peer == self._engine.leader_id and not self._parts.settings.read_lease and self._members.is_voter:
             self.leader_contact_at = -math.inf
             self._engine.set_election_deadline(self._parts.monotonic() + self._timeouts.after_link_loss(peer))
@@ -109,7 +109,7 @@ class Election:
             self._members.send(voter, request)
 
     def on_pre_vote_granted(self, voter: str, message: Message) -> bool:
-        """Count a pre-vote. Returns whether a majority has granted one, so that this replica should campaign."""
+        """Count a pre-vote. Return True once a majority has granted it, so that this replica should campaign."""
         if not self._pre_vote_term == message.term == self._engine.term + 1 or self._engine.role == LEADER:
             return False
         if voter in self._members.other_voters:
@@ -162,7 +162,7 @@ class Election:
 
     # ------------------------------------------------------------------ voting
     def on_pre_vote_request(self, candidate: str, request: Message, *, has_live_leader: bool) -> None:
-        """Grant the pre-vote if the candidate could win. If its log is too old, start a pre-vote soon instead."""
+        """Grant the pre-vote if the candidate could win. If the candidate's log is too old, campaign soon instead."""
         engine = self._engine
         if self._journal.is_rebuilding:
             return
@@ -177,7 +177,7 @@ class Election:
                 # Two replicas that campaign at once split the vote and wait a full election timeout.
                 engine.set_election_deadline(max(engine.election_deadline, now + _YIELD_HEARTBEATS * heartbeat_s))
             # The response must not overtake a vote that is waiting for its sync. The candidate would start a new term
-            # and abandon the one that it has already won.
+            # and abandon a term that it has already won.
             may_have_voted = self._timeouts.leaderless_terms > 0
             self._members.send(candidate, Message(Kind.PRE_VOTE_GRANTED, request.term), durable=may_have_voted)
         elif engine.role == FOLLOWER:
@@ -186,7 +186,7 @@ class Election:
 
     def on_vote_request(self, candidate: str, request: Message, *, has_live_leader: bool) -> None:
         if self._journal.is_rebuilding:
-            return  # it may have voted in this term before it lost its disk
+            return  # this replica may have voted in this term before it lost its disk
         if not request.is_transfer:
             if has_live_leader and request.term > self._engine.term:
                 return
@@ -197,7 +197,7 @@ class Election:
     def vote(self, candidate: str, request: Message) -> None:
         """Vote for the candidate, unless its log is too old or this replica has already voted in that term."""
         journal = self._journal
-        # The engine compares only with the current log, but a previous replica on this node acknowledged more.
+        # The engine checks only the current log, but a deleted replica on this node may have acknowledged more.
         if not journal.covers_previous_replica and (request.log_term, request.index) < journal.highest_position:
             return
         if self._engine.request_vote(candidate, request.term, request.index, request.log_term):

@@ -45,7 +45,7 @@ def check_engine(version: str = ENGINE_VERSION, sha256: str = ENGINE_SHA256) -> 
 
 
 class _Clock:
-    """pysyncobj reads the time through a module global, so each replica sets its own time before it calls pysyncobj."""
+    """The time that pysyncobj reads through a module global. Each replica sets it before calling pysyncobj."""
 
     def __init__(self) -> None:
         self.now = 0.0
@@ -95,7 +95,7 @@ syncobj.createPoller = lambda _: _POLLER
 syncobj.createJournal = lambda journal_file: journal_file
 
 # Trizone reads these fields about a hundred times per batch of writes, and pysyncobj rarely does. They are therefore
-# stored under their plain names, and it is pysyncobj that goes through a property.
+# stored under their plain names, and pysyncobj's private names become properties.
 for _private, _property in {
     "raftState": _alias("role"),
     "raftCurrentTerm": _alias("term"),
@@ -201,7 +201,7 @@ class Engine(syncobj.SyncObj):
         return self._has_majority
 
     def become_leader(self) -> None:
-        """Take the lead in the current term, and append its no-op entry."""
+        """Become the leader of the current term, and append the term's no-op entry."""
         _CLOCK.set(self._monotonic())
         super()._SyncObj__onBecomeLeader()
 
@@ -243,7 +243,7 @@ class Engine(syncobj.SyncObj):
         self.doTick(0.0)
 
     def withhold_commits_after(self, index: int) -> None:
-        """Lower the commit index to an index that is not below the applied index, in order to delay commits."""
+        """Lower the commit index to `index` in order to delay commits. `index` must not be below the applied index."""
         self.commit_index = index
 
     def skip_to(self, index: int) -> None:
@@ -291,4 +291,4 @@ class Engine(syncobj.SyncObj):
         """Replaced by replication.raft.truncation and replication.raft.snapshot."""
 
     def _checkCommandsToApply(self) -> None:
-        """The command queue is unused. It forwards proposals to a new leader, which makes their outcome unknown."""
+        """Disable pysyncobj's command queue, which forwards proposals to a new leader and so obscures their outcome."""

@@ -1,7 +1,8 @@
 """The follower role: appends, incoming snapshots, delayed commits, and the rebuild after a lost disk.
 
 Invariants: an acknowledgement carries its term, and is sent only after the entries are synced. A replica that is being
-rebuilt says so in every response to an append, and confirms no leader. It ends the rebuild with a vote for its leader.
+rebuilt sets `is_rebuilding` in every response to an append, and confirms no leader. When the rebuild ends, the replica
+records a vote for its current leader.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ class Follower:
         self.serves_reads = serves_reads
 
     def confirms(self, leader: str, term: int) -> bool:
-        """Whether this replica follows `leader` in `term`. One that lost its disk may have been in a later term."""
+        """Whether this replica follows `leader` in `term`. False while rebuilding: it may have lost a later term."""
         return self._engine.follows(leader, term) and not self._journal.is_rebuilding
 
     def _is_stale(self, leader: str, term: int, sent_at: float) -> bool:
@@ -109,7 +110,7 @@ class Follower:
                 engine.accept_leader(leader, term, min(message.commit_index, index))
                 self._acknowledge(leader, index, message.sent_at)
                 return
-            # The leader's log reaches this replica's again, so a partly received snapshot is no longer needed.
+            # The log can be continued by appends again, so a partly received snapshot is no longer needed.
             self.snapshot.abort()
             engine.append_after(leader, term, index, log_term, entries, message.commit_index)
         self._members.follow_log()
@@ -225,18 +226,18 @@ class Follower:
             self._members.send(leader, Message(Kind.REBUILD_REQUEST, term, nonce=self._journal.rebuild_nonce or 0))
 
     def on_rebuild_granted(self, leader: str, message: Message) -> None:
-        """Accept a grant only from the current leader, and only for this rebuild rather than an earlier one."""
+        """Accept a grant only from the current leader, and only if its nonce is that of the current rebuild."""
         is_current = message.term == self._engine.term and leader == self._engine.leader_id
         if is_current and message.nonce == self._journal.rebuild_nonce:
             self._rebuild.granted(Grant(message.term, message.index, message.commit_index))
 
     def finish_rebuild_if_complete(self) -> None:
-        """Clear the rebuild mark once the grant is satisfied. Everything applied so far is in the same write batch."""
+        """Clear the rebuild mark once the grant is satisfied, in the same write batch as the last applied entries."""
         engine, leader = self._engine, self._engine.leader_id
         matched_index = self._rebuild.complete_index(engine.term, engine.applied_index)
         if leader is None or matched_index is None:
             return
-        # The lost disk may have held a vote in this term. Recording one for the winner prevents a second vote.
+        # The lost disk may have held a vote in this term. Recording a vote for the leader prevents a second vote.
         engine.set_term(engine.term, voted_for=leader)
         self._journal.clear_rebuild_mark()
         log.warning(

@@ -70,7 +70,6 @@ class Leader:
 
     # ------------------------------------------------------------------ proposals
     def append(self, command: bytes, callback: ProposalCallback) -> int:
-        """Append an entry to the log and return its index."""
         index = self._journal.last_index + 1
         self._journal.add(command, index, self._engine.term)
         self._proposals[index] = callback
@@ -83,7 +82,9 @@ class Leader:
             engine.commit_up_to(index)
 
     def entry_applied(self, index: int, result: object) -> None:
-        """Complete the proposal at `index`. A leader never overwrites its log, so the entry is the proposed one."""
+        """Complete the proposal at `index`. A leader never overwrites its log, so the applied entry is that
+        proposal.
+        """
         callback = self._proposals.pop(index, None)
         if callback is not None:
             callback(ProposalOutcome.COMMITTED, result)
@@ -117,7 +118,9 @@ class Leader:
         self.replicator.accepted(progress, response.index, now, serves_reads=response.serves_reads)
 
     def on_shared_acknowledgement(self, peer: str, term: int, index: int, sent_at: float, serves_reads: bool) -> bool:
-        """The fast path for one group of an APPENDS_OK. Returns False, without any effect, if it does not apply."""
+        """The fast path for one record of an APPENDS_OK. Returns False, without any effect, if the slow path is
+        needed.
+        """
         progress = self.replicator.followers.get(peer)
         if progress is None or not progress.is_trusted or progress.is_probing or term != self._engine.term:
             return False
@@ -128,7 +131,7 @@ class Leader:
 
     # ------------------------------------------------------------------ shared heartbeats
     def quiet_followers(self) -> list[str] | None:
-        """The connected followers, if a shared heartbeat is all that they need. Otherwise None."""
+        """Return the connected followers if a shared heartbeat is all that they need, otherwise None."""
         last_index, replicator = self._journal.last_index, self.replicator
         if self._engine.applied_index != last_index or self._reads:
             return None
@@ -154,9 +157,9 @@ class Leader:
             self._reads.add(self._engine.commit_index, callback)
 
     def lease_end(self) -> float:
-        """The time until which no other leader can be elected.
+        """Return the time until which no other leader can be elected.
 
-        Once a transfer is offered, this term has no more leases, because its target's election ignores them.
+        Once a transfer is offered, there is no lease for the rest of the term, because voters then ignore leases.
         """
         settings, followers, members = self._parts.settings, self.replicator.followers, self._members
         if self.has_offered_transfer:
@@ -202,7 +205,7 @@ class Leader:
 
     # ------------------------------------------------------------------ leadership transfer
     def transfer(self, target: str | None) -> bool:
-        """Ask a voter with the whole log to campaign (Raft dissertation section 3.10). False if there is none."""
+        """Ask a voter with the whole log to campaign (Raft dissertation section 3.10). False if no voter qualifies."""
         members = self._members
         for voter in members.other_voters:
             is_available = voter in members.connected and voter not in members.refused_transfer
@@ -274,7 +277,7 @@ class Leader:
         # In a recovery, all voters elected this leader after the disk was lost. That is confirmation enough.
         is_elector = self._rebuilding_electors.get(peer) == nonce
         if not is_elector:
-            # If it was an elector, its disk has failed again, so it must no longer count for check-quorum.
+            # If the peer was an elector, its disk has failed again, so it must no longer count for check-quorum.
             self._rebuilding_electors.pop(peer, None)
             if not self.is_ready:
                 return
@@ -304,9 +307,10 @@ class Leader:
                     self._grant_rebuild(peer)
 
     def _missing_confirmations(self, peer: str) -> list[str]:
-        """The voters that have not confirmed this leader since `peer` lost its disk.
+        """Return the voters that have not confirmed this leader since `peer` lost its disk.
 
-        This includes voters whose removal is not committed yet, because they may still count the lost vote.
+        Voters whose removal is not committed yet are included, because they may still count a vote that `peer` has
+        lost.
         """
         memberships = self._journal.memberships_since(self._engine.commit_index)
         voters = {voter for membership in memberships for voter in membership.voters}
@@ -323,7 +327,7 @@ class Leader:
     def _on_rebuild_finished(self, progress: Progress) -> None:
         peer = progress.peer
         progress.trust()
-        # If it loses its disk again, its vote in the recovery proves nothing about the new rebuild.
+        # If the peer loses its disk again, its vote in the recovery proves nothing about the new rebuild.
         self._rebuilding_electors.pop(peer, None)
         self._rebuilds.drop(peer)
         self._members.set_refused_transfer(peer, False)

@@ -3,8 +3,8 @@
 If disks ignore syncs, one power failure can leave no intact majority. Under the rules for a lost disk, the group would
 then stall forever, although nearly all of its data is still there.
 
-Invariant: a recovery starts only if every voter has reported, the intact voters are not a majority (or cannot know that
-they are one), and a majority still has a log. It uses the newest log, which contains everything that survived.
+Invariant: a recovery starts only if every voter has reported, the intact voters cannot hold an ordinary election, and a
+majority still has a log. The recovery uses the newest log, which contains everything that survived.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from dataclasses import dataclass
 class LogCondition(enum.IntEnum):
     """How much of its log a replica still has. The numbers are part of the wire format."""
 
-    INTACT = 0  # it has every entry that it ever acknowledged
-    TAIL_LOST = 1  # it has its log as of some earlier time
+    INTACT = 0  # the replica has every entry that it ever acknowledged
+    TAIL_LOST = 1  # the replica has its log as of some earlier time
     DISK_LOST = 2
 
 
@@ -44,10 +44,10 @@ def successor(
     majority = len(voters) // 2 + 1
     with_log = [voter for voter in voters if reports[voter].condition is not LogCondition.DISK_LOST]
     intact = [voter for voter in with_log if reports[voter].condition is LogCondition.INTACT]
-    # If all intact voters lack that entry, they use the previous membership, in which they may not be a majority.
+    # If all intact voters lack the entry at `voters_since`, they use an older membership and may have no majority.
     can_elect = len(intact) >= majority and any(reports[voter].position >= voters_since for voter in intact)
     if can_elect or len(with_log) < majority:
         return None
-    # A voter that lost its disk may have copied the most recent log since. It would reject every other candidate.
-    # Among equals the first is chosen, because two candidates at once would both fail.
+    # Include voters that lost their disk: such a voter may since have copied the newest log, and would then reject
+    # every other candidate. Ties go to the lowest id, because two simultaneous candidates would both fail.
     return max(sorted(voters), key=lambda voter: (reports[voter].position, voter in with_log))

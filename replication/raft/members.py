@@ -1,9 +1,9 @@
 """The membership that is in effect on one replica, and the state of its links to the other members.
 
 Invariant: the newest membership in the log is in effect, whether or not it is committed (Raft dissertation, Ongaro
-2014, section 4.1). Only a recovery may use the catalog's instead. Every count of votes, acknowledgements or
-confirmations uses the voters listed here. A leader or a candidate need not be a member, because the entry that adds it
-may not have arrived yet. The kinds in replication.messages.RESPONSES are accepted only from members.
+2014, section 4.1). Only a recovery may use the catalog's membership instead. Every count of votes, acknowledgements or
+confirmations uses the voters listed here. Requests are accepted from any leader or candidate, because the entry that
+adds the sender may not have arrived yet. The kinds in replication.messages.RESPONSES are accepted only from members.
 """
 
 from __future__ import annotations
@@ -26,10 +26,10 @@ class Members:
         self.is_voter = False
         # Whether a leader with a newer log has reported that this replica is no longer a member.
         self.is_dismissed = False
-        # All other members, and those of them that vote, sorted by id.
+        # The other members and the other voters, sorted by id.
         self.peers: list[str] = []
         self.other_voters: list[str] = []
-        # The other voters again, starting with this node's successor in the ring of node ids.
+        # `other_voters`, rotated to start with the next node id after this node's.
         self.ring: list[str] = []
         # The number of other voters that form a majority with this replica.
         self.peers_for_quorum = 0
@@ -49,7 +49,7 @@ class Members:
         return not self.connected.isdisjoint(self.peers)
 
     def follow_log(self) -> None:
-        """Switch to the newest membership in the log. Call this after anything that may have changed it."""
+        """Switch to the newest membership in the log. Call this after any change to the log that may affect it."""
         if self._parts.journal.membership is not self.membership:
             self.switch_to(self._parts.journal.membership)
 
@@ -67,7 +67,6 @@ class Members:
         self._timeouts.set_voters(membership.voters)
 
     def send(self, peer: str, message: Message, *, durable: bool = False) -> None:
-        """Send a message. A durable one is held until everything in the journal so far is synced."""
         self._parts.host.send(self._parts.group_id, peer, message, durable=durable)
 
     def set_connected(self, peer: str, is_connected: bool) -> None:
@@ -86,13 +85,13 @@ class Members:
     def query_membership(self, nodes: Iterable[str]) -> None:
         """Ask the leader, if it is among `nodes`, whether this replica is still a member. See `is_dismissed`.
 
-        A removed replica would not find out otherwise: a leader stops sending to it before it gets the removal entry.
+        A removed replica cannot find out otherwise, because the leader never sends it the removal entry.
         """
         for node in nodes:
             self.send(node, Message(Kind.MEMBER_QUERY, self._engine.term))
 
     def on_not_a_member(self, message: Message) -> None:
-        """Accept the response only if the leader's log is newer than this membership. It may have been delayed."""
+        """Set `is_dismissed`, unless the response is a delayed one from before this replica's membership entry."""
         journal = self._parts.journal
         index = max(journal.membership.index, journal.first_index)
         if (message.term, message.index) > (journal.term_at(index), index):

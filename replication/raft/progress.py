@@ -14,12 +14,12 @@ from typing import Final
 from replication.group import ReplicationSettings
 from replication.messages import Kind, LogEntry, Message
 
-# A follower is slow if its oldest unacknowledged append is older than this. The leader then prefers another one.
+# A follower is slow if its oldest unacknowledged append is older than this. The leader then prefers another follower.
 SLOW_S: Final = 0.05
 PROBE_RETRY_S: Final = 0.5
-# A follower that lacks no more than this can take over the leadership with only a short pause in writes.
+# A follower that lacks at most this many entries can take over the leadership with only a short pause in writes.
 NEARLY_CAUGHT_UP_ENTRIES: Final = 256
-# Longer runs of entries are not held back: they fill a message anyway, and a follower that is far behind must catch up.
+# At most this many entries are held back. More would fill a message anyway, and a lagging follower must catch up.
 _HELD_ENTRIES_MAX: Final = 128
 _PHASES: Final = 3
 # The size of an entry on the wire, without its payload.
@@ -32,20 +32,20 @@ class Progress:
         self.next_index = next_index
         # The follower's log is synced and matches the leader's up to here.
         self.acknowledged_index = 0
-        # The part of that which counts towards a commit. It never exceeds what the leader has synced itself.
+        # The acknowledged index that counts towards a commit. It never exceeds what the leader has synced itself.
         self.match_index = 0
         # False while the follower is being rebuilt, because it may have lost acknowledged entries and its vote.
         self.is_trusted = True
-        # The time of the last response, and of the last one that counts for check-quorum.
+        # The time of the last response, and the time of the last response that counts for check-quorum.
         self.responded_at = -math.inf
         self.contact_at = now
-        # The latest send time that the follower has echoed, and the latest one for which it granted a short lease.
+        # The latest send time that the follower has echoed, and the send time of the latest lease request it granted.
         self.echoed_sent_at = 0.0
         self.lease_requested_at = -math.inf
         self.is_probing = True
         self.probe_outstanding = False
         self._probe_sent_at = 0.0
-        # Whether new entries wait for the next period, because no commit depends on this follower.
+        # Whether new entries wait for the next period (`period_start`), because no commit depends on this follower.
         self.is_held = False
         # Whether routers read from the follower, so that it needs entries and commits without delay.
         self.serves_reads = False
@@ -62,8 +62,8 @@ class Progress:
     def may_be_promoted(self, membership_index: int, last_index: int) -> bool:
         """Whether this learner is nearly caught up, and has synced the membership entry that lists it.
 
-        Without that entry, a power cut could erase its knowledge of the group. Its node would then delete it as a
-        replica that the catalog does not list, while the group depends on its vote.
+        Without that entry, a power cut could leave the replica with no record of being a member. Its node would then
+        delete it as a replica that the catalog does not list, while the group depends on its vote.
         """
         return self.acknowledged_index >= membership_index and self.is_nearly_caught_up(last_index)
 
@@ -74,7 +74,7 @@ class Progress:
         )
 
     def keeps_up(self, now: float) -> bool:
-        """Whether the follower acknowledges appends quickly. One with a slow disk still responds to heartbeats."""
+        """Whether the follower acknowledges appends quickly. Heartbeat responses would not reveal a slow disk."""
         return not self.is_probing and (not self._in_flight or now - self._in_flight[0][2] < SLOW_S)
 
     # ------------------------------------------------------------------ resets
@@ -175,7 +175,7 @@ class Progress:
     def responded(self, now: float, *, is_contact: bool = True, echoed_sent_at: float = 0.0) -> None:
         """Record a response.
 
-        A quiescent node reports responses late. The times never move backwards, or the leader might step down.
+        A quiescent node reports responses late, so only newer times are kept. Otherwise the leader might step down.
         """
         if now > self.responded_at:
             self.responded_at = now
@@ -185,7 +185,7 @@ class Progress:
             self.echoed_sent_at = echoed_sent_at
 
     def confirmed_read_round(self, now: float, lease_requested_at: float) -> None:
-        # Quiet groups have few heartbeats. Without this contact, the next round might have to ask every follower.
+        # Count this as contact. A quiet group has few heartbeats, so the next round might otherwise ask every follower.
         self.contact_at = now
         if lease_requested_at:
             self.lease_requested_at = lease_requested_at
@@ -198,8 +198,8 @@ class Progress:
         while self._in_flight and self._in_flight[0][0] <= self.acknowledged_index:
             self.in_flight_bytes -= self._in_flight.popleft()[1]
         if self.is_probing:
-            # The probe's entries beyond `index` are sent again. Its response may be lost, and if it stayed in the
-            # window it would be waited for indefinitely.
+            # Clear the window and resend the probe's entries beyond `index`. The probe's own response may be lost, and
+            # the leader would then wait for it forever.
             self._clear_window()
             self.is_probing = self.probe_outstanding = False
             self.next_index = self.acknowledged_index + 1
@@ -207,7 +207,7 @@ class Progress:
             self.next_index = self.acknowledged_index + 1
 
     def update_match(self, leader_durable_index: int) -> bool:
-        """Count the acknowledged entries that the leader has synced too. Returns whether others wait for its sync."""
+        """Raise `match_index` as far as the leader has synced. Return whether acknowledged entries await that sync."""
         index = min(self.acknowledged_index, leader_durable_index)
         if index > self.match_index and self.is_trusted:
             self.match_index = index
@@ -222,9 +222,11 @@ class Progress:
         return is_probe and 0 < rejected_index <= self.acknowledged_index
 
     def rejected(self, index: int, retry_index: int) -> bool:
-        """Handle the rejection of the entry at `index`. Returns False if it is stale or only reports liveness."""
+        """Handle the follower's rejection at `index`. Return False if the rejection is stale or only reports
+        liveness.
+        """
         if self.has_lost_entries(index):
-            # The match index stays, because what the lost entries helped to commit remains committed.
+            # Keep the match index, because entries that were committed with this follower's help stay committed.
             self.acknowledged_index = max(0, retry_index - 1)
         if index == 0 or index <= self.acknowledged_index:
             return False

@@ -11,8 +11,8 @@ from typing import Final
 
 from replication.group import ReadCallback
 
-# A follower that grants a short lease does not vote for this long. It waits at least as long after its leader's stream
-# closes, so the lease does not delay a failover.
+# A follower that grants a short lease does not vote for this long. The lease does not delay a failover, because the
+# follower waits at least this long anyway after its leader's stream closes.
 SHORT_LEASE_S: Final = 0.02
 
 
@@ -44,10 +44,9 @@ class ReadBarriers:
         self._waiting.append((self.last_round + 1, commit_index, callback))
 
     def start_round(self) -> int | None:
-        """Start a round and return its number.
+        """Start a round and return its number, or None if no read needs a round or a round is in flight.
 
-        Returns None if no read needs one, or while a round is in flight. Reads that arrive meanwhile share the next
-        round.
+        Reads that arrive while a round is in flight share the next round.
         """
         if not self._waiting or self._waiting[-1][0] <= self.last_round or self.last_round > self._confirmed_round:
             return None
@@ -76,7 +75,6 @@ class ReadBarriers:
         self._acknowledged = {one: number for one, number in self._acknowledged.items() if one in followers}
 
     def fail_all(self) -> list[ReadCallback]:
-        """Remove all waiting reads and return their callbacks."""
         callbacks = [callback for _, _, callback in self._waiting]
         self._waiting.clear()
         return callbacks

@@ -1,7 +1,7 @@
 """The rebuild of a replica that lost its disk: the state kept by that replica, and by the leader that grants it.
 
-The replica may vote again once it has everything that a leader had at a moment after the loss, provided that every
-other voter confirmed that leader after the loss too. The protocol and its proof are in docs/decisions/0012.
+The replica may vote again once it has everything that a leader had at some moment after the loss. Every other voter
+must also have confirmed that leader after the loss. The protocol and its proof are in docs/decisions/0012.
 """
 
 from __future__ import annotations
@@ -20,14 +20,15 @@ class Grant:
     """The condition for ending a rebuild, issued by a leader of `term` that every other voter has confirmed."""
 
     term: int
-    # The leader's last index at that time. No entry that the replica acknowledged, and that still matters, is above it.
+    # The leader's last index at the grant. It covers every entry that the replica acknowledged and that can still
+    # commit.
     index: int
-    # The commit index at that time. Once it is applied, eventual reads return no older state than before the loss.
+    # The commit index at the grant. Once it is applied, eventual reads return nothing older than before the loss.
     commit_index: int
 
 
 class Rebuild:
-    """The progress of the replica that is being rebuilt. It starts again after a restart."""
+    """The progress of the replica that is being rebuilt. It is not persisted, so a restart resets it."""
 
     def __init__(self, now: float) -> None:
         self.started_at = now
@@ -51,7 +52,7 @@ class Rebuild:
         return True
 
     def matched(self, term: int, index: int) -> None:
-        """Record that the log matches that of the leader of `term` up to `index`."""
+        """Record that this replica's log matches the log of the leader of `term` up to `index`."""
         if term != self._matched_term:
             self._matched_term, self._matched_index = term, 0
         self._matched_index = max(self._matched_index, index)
@@ -93,10 +94,9 @@ class RebuildRequests:
         self._requests.pop(peer, None)
 
     def requested(self, peer: str, nonce: int, now: float) -> int:
-        """Record a request, and return the number of the round of checks that confirms the leader for it.
+        """Record a request, and return the number of the REBUILD_CHECK round that must confirm the leader for it.
 
-        Repeated requests with the same nonce share a round, because the round only has to start after the disk was
-        lost.
+        Retries with the same nonce share a round, because the round only has to start after the disk was lost.
         """
         request = self._requests.get(peer)
         if request is None or request.nonce != nonce:
@@ -113,7 +113,7 @@ class RebuildRequests:
                 request.confirmed_by.add(member)
 
     def missing(self, peer: str, members: Iterable[str]) -> list[str]:
-        """The members other than `peer` that have not confirmed this leader since the request of `peer`."""
+        """Return the members, other than `peer`, that have not confirmed this leader since `peer` made its request."""
         return sorted(set(members) - self._requests[peer].confirmed_by - {peer})
 
     def grant(self, peer: str, term: int, index: int, commit_index: int) -> tuple[int, Grant]:
@@ -121,7 +121,6 @@ class RebuildRequests:
         return self._requests[peer].nonce, self._grants.setdefault(peer, Grant(term, index, commit_index))
 
     def waiting(self) -> list[str]:
-        """The peers whose requests have not been granted yet."""
         return [peer for peer in self._requests if peer not in self._grants]
 
     def report_due(self, peer: str, now: float) -> float | None:

@@ -4,8 +4,8 @@ A replica that knows of a lost log tail sends a log survey with each pre-vote. I
 election is impossible (replication.raft.log_survey), the voter with the newest log campaigns for the votes of all the
 others. The proof is in docs/decisions/0012.
 
-Invariants: the winner has the vote of every voter, a term above all of theirs, and a log at least as new as each of
-theirs, so nothing that survived on any voter is lost. It reports that writes may be missing, and skips the terms,
+Invariants: the winner has every voter's vote, a higher term than any voter, and a log at least as new as any voter's,
+so nothing that survived on any voter is lost. The winner reports that writes may be missing, and skips the terms,
 indexes and ids that the lost entries may have used.
 """
 
@@ -23,14 +23,14 @@ from replication.raft.log_survey import LogCondition, VoterReport, successor
 from replication.raft.members import Members
 from runtime.logs import get_logger
 
-# Responses to a survey count from this pre-vote on. By then, an ordinary election has succeeded if it can, and the
-# requests of all running candidates have been seen.
+# Survey responses count only after this many pre-vote attempts. By then, an ordinary election has succeeded if it can,
+# and the requests of all running candidates have been seen.
 PRE_VOTES_BEFORE_SURVEY: Final = 8
 # An intact majority may be unable to elect a leader. That is assumed only after every voter has responded to this many
 # surveys in a row, because a needless recovery would report that writes may be missing.
 _FRUITLESS_SURVEYS: Final = 3
 # Routers and the indexes in other partitions may hold terms and log indexes from the lost entries. A recovery skips
-# more of both than a group can use between two writebacks of its files.
+# more terms and indexes than a group can use before the operating system writes its files to disk.
 TERMS_SKIPPED: Final = 1 << 10
 INDEXES_SKIPPED: Final = 1 << 20
 # A candidate that has not repeated its request for this many election timeouts is no longer waited for.
@@ -56,7 +56,7 @@ class Recovery:
         self._votes: dict[str, int] = {}
         # The newest committed membership according to the catalog, which may be ahead of a log that lost its tail.
         self.known_membership = Membership()
-        # The end of the newest log that a candidate has reported, and until when that candidate is waited for.
+        # The end of the newest log that any candidate has reported, and when to stop waiting for that candidate.
         self._best_position, self._best_until = (0, 0), 0.0
 
     def set_known_membership(self, membership: Membership) -> None:
@@ -66,9 +66,9 @@ class Recovery:
     def end_survey(self) -> None:
         """End the survey before the next pre-vote, and switch to the catalog's voters if this log ends before a move.
 
-        Only the voters from after the move may have the newest data. An intact replica switches too, because the
-        damaged logs may end even earlier. It never counts those voters in an ordinary election, because the catalog may
-        contain a move that the group has lost.
+        The newest data may exist only on the voters from after the move. An intact replica switches too, because the
+        damaged logs may end even earlier. The catalog's voters never count in an ordinary election, because the catalog
+        may contain a move that the group has lost.
         """
         self._complete_surveys = self._complete_surveys + 1 if self._is_survey_complete() else 0
         self._reports = {}
@@ -92,7 +92,7 @@ class Recovery:
 
     def on_survey_request(self, candidate: str, request: Message, *, has_live_leader: bool) -> None:
         known = self.known_membership
-        # The candidate does not know that this node has been replaced, and must not recover without its successor.
+        # If the candidate's log predates this node's replacement, stay silent: a recovery must include the new voter.
         is_replaced = request.index < known.index and self._parts.self_id not in known.voters
         if is_replaced or has_live_leader:
             return
@@ -126,25 +126,27 @@ class Recovery:
         return is_chosen and is_best and journal.covers_previous_replica
 
     def note_candidate(self, message: Message) -> None:
-        """Wait for the sender of `message` to campaign, if its log is the newest one seen."""
+        """Defer to the sender of `message` for a while, if its log is the newest seen so far."""
         position = (message.log_term, message.index)
         if not self._has_better_candidate(position):
             self._best_position = position
             self._best_until = self._parts.monotonic() + _WAIT_TIMEOUTS * self._parts.settings.election_timeout_max_s
 
     def _has_better_candidate(self, position: tuple[int, int]) -> bool:
-        """Whether another candidate has a newer log. It may be a member that the damaged logs no longer list."""
+        """Whether a recent candidate's log is newer than `position`. The damaged logs may not list that candidate."""
         return position < self._best_position and self._parts.monotonic() < self._best_until
 
     def _surveyed_peers(self) -> list[str]:
-        """The other voters. A group of two voters also asks its learner, which one of them may have promoted."""
+        """Return the other voters. With only two voters, include the learner, whose promotion may have been lost."""
         return self._members.peers if len(self._members.other_voters) == 1 else self._members.other_voters
 
     def _is_survey_complete(self) -> bool:
         return bool(self._reports) and all(peer in self._reports for peer in self._surveyed_peers())
 
     def _voters_since(self) -> tuple[int, int]:
-        """The position of the entry that lists the current voters, once the intact voters may all lack that entry."""
+        """Return the position of the membership entry for `successor`, or (0, 0) until _FRUITLESS_SURVEYS have
+        passed.
+        """
         journal, index = self._journal, self._members.membership.index
         if self._complete_surveys >= _FRUITLESS_SURVEYS and journal.first_index < index <= journal.last_index:
             return journal.term_at(index), index
@@ -159,7 +161,7 @@ class Recovery:
 
     # ------------------------------------------------------------------ the election
     def prepare_campaign(self) -> None:
-        """Move to a term far above every reported one, and require all votes in the next campaign."""
+        """Move to a term far above every reported term, and require all votes in the next campaign."""
         self._engine.set_term(max(report.term for report in self._reports.values()) + TERMS_SKIPPED)
         self.cancel()
         self.is_unanimous_campaign = True
@@ -170,7 +172,10 @@ class Recovery:
         self._reports, self._votes = {}, {}
 
     def on_vote_request(self, candidate: str, request: Message, *, has_live_leader: bool) -> None:
-        """Vote even while being rebuilt. If a lost vote had elected a leader in that term, another voter would know."""
+        """Handle a RECOVERY_VOTE_REQUEST. Unlike an ordinary vote, this is allowed while being rebuilt.
+
+        If a vote lost with the disk had elected a leader in that term, another voter would have the term and refuse.
+        """
         if request.term <= self._engine.term or has_live_leader:
             return
         if not self._has_better_candidate((request.log_term, request.index)):
@@ -192,11 +197,11 @@ class Recovery:
         # Any entry in the log may have been committed.
         engine.commit_up_to(journal.last_index)
         engine.apply_committed()
-        # The catalog's index is far higher if an earlier recovery was lost too.
+        # The catalog's index is far higher than the log's if the result of an earlier recovery was lost too.
         index = max(journal.last_index, self.known_membership.index) + INDEXES_SKIPPED
-        # The machine returns 0 if no write is left, but 0 would mean that no writes are missing.
+        # The state machine returns 0 if no write survived, but a stored 0 would mean that no writes are missing.
         since_ms = max(1, machine.recover_from_quorum_loss())
-        # With the new index, this membership supersedes any lost one that the catalog still has.
+        # With the new index, this membership supersedes any lost membership that the catalog still has.
         journal.reset(index, engine.term, self._members.membership.at(index))
         self._members.follow_log()
         machine.note_applied(index)

@@ -31,7 +31,7 @@ from replication.raft.timeouts import ElectionTimeouts
 from replication.raft.truncation import entries_to_drop, length_ratio
 
 _ROLE_NAMES: Final = {FOLLOWER: "follower", CANDIDATE: "candidate", LEADER: "leader"}
-# These limit a follower's search of its log for a read to microseconds. Only a lagging follower has a longer tail.
+# Limits for `last_unapplied_containing`, which keep it to microseconds. Only a lagging follower has a longer tail.
 SEARCHED_ENTRIES_MAX: Final = 64
 SEARCHED_BYTES_MAX: Final = 64 * 1024
 _FROM_LEADER: Final = frozenset((Kind.APPEND, Kind.HEARTBEAT))
@@ -42,7 +42,7 @@ _PER_WRITE: Final = frozenset((Kind.APPEND, Kind.APPEND_OK))
 
 class RaftReplica:
     def __init__(self, parts: ReplicaParts) -> None:
-        """Raises JournalCorrupt if the log does not fit the state machine."""
+        """Raises JournalCorrupt if the log does not contain the state machine's applied index."""
         self.parts = parts
         self.group_id = parts.group_id
         self.self_id = parts.self_id
@@ -131,7 +131,7 @@ class RaftReplica:
         return progress is not None and not progress.is_trusted
 
     def snapshot_progress(self) -> dict[str, tuple[int, int]]:
-        """The bytes sent and the pairs read of each snapshot in progress, by follower."""
+        """Return, by follower, the bytes sent and the key-value pairs read so far for each snapshot in progress."""
         return {} if self.leader is None else self.leader.replicator.snapshots.progress()
 
     def last_unapplied_containing(self, part: bytes) -> int:
@@ -169,7 +169,7 @@ class RaftReplica:
         return Refusal.NOT_LEADER if self.leader is None else self.leader.change_membership(change, callback)
 
     def transfer_leadership(self, target: str | None = None) -> bool:
-        """Ask a caught-up follower, or `target`, to campaign now. Returns False if none can."""
+        """Ask `target`, or any follower if None, to campaign now. Returns False if no such follower is caught up."""
         return self.leader is not None and self.leader.transfer(target)
 
     def is_transfer_refused_by_all(self) -> bool:
@@ -241,8 +241,8 @@ class RaftReplica:
     def ship(self, *, is_busy: bool = False, to_all: bool = False) -> None:
         """Send the new entries and commits to the followers.
 
-        A busy node, or one that shares too few cores, holds back entries that no commit or router needs. `to_all`
-        prevents that, because a leadership transfer has to wait until its target has the whole log.
+        A node that is busy or short of cores holds back entries from followers that no commit or router needs. `to_all`
+        disables that, because a leadership transfer has to wait until its target has the whole log.
         """
         if self.leader is not None:
             may_hold = not to_all and (is_busy or self.parts.settings.shares_cores)
@@ -254,9 +254,7 @@ class RaftReplica:
             self.leader.replicator.start_snapshots()
 
     def synced(self, covered_index: int) -> bool:
-        """Record that the log is durable up to `covered_index`. Returns whether there is anything to commit or
-        apply.
-        """
+        """Record that the log is durable up to `covered_index`. Return whether entries can commit or be applied."""
         self.journal.sync_ended(covered_index)
         if self.leader is not None:
             return self.leader.replicator.synced()
@@ -264,7 +262,7 @@ class RaftReplica:
 
     # ------------------------------------------------------------------ commit, apply and truncate
     def _commit_and_apply(self) -> bool:
-        """Returns whether any entry was applied."""
+        """Commit and apply, and return whether any entry was applied."""
         if self.leader is not None:
             self.leader.commit()
         if self.engine.commit_index <= self.engine.applied_index:
@@ -276,7 +274,7 @@ class RaftReplica:
         self.engine.apply_committed(None if self.leader is None else self.leader.entry_applied)
 
     def apply_now(self, start: bytes) -> bool:
-        """If an unapplied payload has this start, apply all that is committed, without any delay, and return True."""
+        """If an unapplied payload begins with `start`, apply all commits, even delayed ones, and return True."""
         command, unapplied = REGULAR + start, self.journal.last_index - self.applied_index
         if not any(entry[0].startswith(command) for entry in islice(reversed(self.journal.entries), unapplied)):
             return False
@@ -285,13 +283,17 @@ class RaftReplica:
         return True
 
     def apply_through(self, index: int, term: int) -> None:
-        """Apply the log up to an entry that is known to be committed, if the log has it."""
+        """Apply the log up to the entry (`index`, `term`) if the log has it. The entry must be known to be
+        committed.
+        """
         if self.applied_index < index <= self.journal.last_index and self.journal.term_at(index) == term:
             self.engine.commit_up_to(index)
             self._apply()
 
     def _truncate_log(self) -> None:
-        """Shorten a log that is too long. The applied entries precede the deletion in the store's write-ahead log."""
+        """Shorten a log that is too long. This is crash-safe, as the entries' effects are written before the
+        deletion.
+        """
         journal, settings = self.journal, self.parts.settings
         if len(journal.entries) <= settings.log_entries_kept and journal.payload_bytes <= settings.log_bytes_kept:
             return
@@ -331,11 +333,10 @@ class RaftReplica:
         self._truncate_log()
 
     def inherit_leadership(self, parent_term: int) -> None:
-        """Take the lead in a group that has just been created, because this node leads its parent in `parent_term`.
+        """Become the leader of a newly created child group, because this node leads the parent in `parent_term`.
 
-        The group starts in the term of the entry that created it, and every candidate campaigns in a later one. The
-        node that has led the parent ever since is therefore the only one that can lead in that term, and needs no
-        votes.
+        The child starts in the term of the entry that created it, and every candidate campaigns in a later term. If the
+        parent is still in that first term, only this node can claim it, so no votes are needed. Otherwise it campaigns.
         """
         if not self.election.may_lead:
             return
@@ -387,7 +388,6 @@ class RaftReplica:
         self._link_changed(peer, True)
 
     def peer_disconnected(self, peer: str) -> None:
-        """The stream to `peer` is down."""
         self._link_changed(peer, False)
 
     def peer_lost(self, peer: str) -> None:
@@ -414,7 +414,7 @@ class RaftReplica:
                 self._step_down(message.term)
         elif kind is Kind.SNAPSHOT_CHUNK:
             if self.follower.accept_snapshot_sender(sender, message.term):
-                # The leadership must end before the snapshot replaces the state that it works on.
+                # End the leadership first, because the snapshot replaces the state that the leader works on.
                 self._drop_deposed_leader()
                 self.follower.on_snapshot_chunk(sender, message)
         elif kind is Kind.REBUILD_CHECK:

@@ -42,7 +42,7 @@ class Replicator:
         self.follow_members()
 
     def follow_members(self) -> list[str]:
-        """Start probing new members and drop the state of removed ones. Returns the removed members."""
+        """Start probing new members, and drop the state of removed members. Return the removed members."""
         journal, peers = self._journal, self._members.peers
         removed = [peer for peer in self.followers if peer not in peers]
         for peer in removed:
@@ -90,11 +90,10 @@ class Replicator:
         return sorted([followers[voter].match_index for voter in members.other_voters])[-members.peers_for_quorum]
 
     def preferred_follower(self, now: float) -> str | None:
-        """The one follower that commits and read rounds rely on, or None if all followers are needed.
+        """Return the single follower that commits and read rounds rely on, or None if all followers are needed.
 
-        It is the next responsive voter in the ring of node ids, so that all groups of a node choose the same one and
-        their messages share frames. A follower that serves reads comes first, because it gets every entry at once
-        anyway.
+        A responsive follower that serves reads is preferred, because it gets every entry at once anyway. Otherwise the
+        first responsive voter in `members.ring` is chosen, so that all groups of a node agree and share frames.
         """
         chosen = None
         if self._members.peers_for_quorum == 1:
@@ -139,8 +138,7 @@ class Replicator:
     def ship(self, share: ShareAppend | None, *, may_hold: bool) -> None:
         """Send the new entries and commits.
 
-        With `may_hold`, a follower that neither a commit nor a router needs gets its entries once per heartbeat
-        interval.
+        With `may_hold`, a follower that no commit or router needs gets its entries once per heartbeat interval.
         """
         parts, journal, now = self._parts, self._journal, self._parts.monotonic()
         if self.heartbeat_due > now + parts.settings.heartbeat_s:
@@ -159,7 +157,7 @@ class Replicator:
         self.notify_of_commit()
 
     def _share_append(self, progress: Progress, now: float, share: ShareAppend) -> bool:
-        """Send the follower's only missing entry together with those of other groups, if it suits their fast path."""
+        """Add the follower's only missing entry to the shared APPENDS message. Return False if it does not qualify."""
         entries, engine = self._journal.entries, self._engine
         payload, last_index, entry_term = entries[-1]
         if (
@@ -183,13 +181,13 @@ class Replicator:
         """Send as many entries as flow control allows. With `is_heartbeat`, send an empty append if there are none."""
         engine, journal, members, peer = self._engine, self._journal, self._members, progress.peer
         progress.release()
-        # A learner never campaigns, so it must not be the only one with an entry of this term (docs/decisions/0013).
+        # A learner never campaigns, so it must not be the only member with this term's entry (docs/decisions/0013).
         must_wait = engine.applied_index < self.noop_index and peer in members.membership.learners
         if must_wait or peer not in members.connected:
             progress.probe()
             return
         if progress.next_index <= journal.first_index:
-            # Only on a heartbeat: otherwise each response would trigger the next message, as fast as the link allows.
+            # Send only on a heartbeat. Otherwise each response would trigger the next message, in a tight loop.
             if is_heartbeat:
                 members.send(peer, Message(Kind.HEARTBEAT, engine.term, sent_at=now))
             if self.snapshots.request(peer, now):
@@ -218,7 +216,7 @@ class Replicator:
         self._members.send(progress.peer, append)
 
     def notify_of_commit(self, *, to_all: bool = False) -> None:
-        """Send the commit index to the followers that serve reads, or to all. The next append may be a long way off."""
+        """Send the commit index now, not with the next append, to the followers that serve reads or `to_all`."""
         for progress in self.followers.values():
             if to_all or progress.serves_reads:
                 self._notify_of_commit(progress)
@@ -275,7 +273,7 @@ class Replicator:
         return settings.learner_bytes_per_s if has_spare_voter else settings.repair_bytes_per_s
 
     def follower_indexes(self) -> tuple[list[int], list[int]]:
-        """The indexes from which the responsive followers and the absent ones will need the log."""
+        """Return the indexes after which followers still need the log: (responsive followers, absent followers)."""
         since = self._parts.monotonic() - self._parts.settings.election_timeout_max_s
         present: list[int] = []
         absent: list[int] = []

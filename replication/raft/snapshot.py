@@ -22,7 +22,7 @@ from replication.ports import StateInstaller, StateMachine
 _PAIR: Final = struct.Struct("<II")
 # A snapshot that makes no progress for this long is started again.
 SNAPSHOT_STALL_S: Final = 5.0
-# A sender with a speed limit makes up for this much delay, because timers fire late.
+# A sender with a speed limit may catch up on this much delay, because timers fire late.
 _CATCH_UP_S: Final = 0.02
 
 
@@ -51,7 +51,7 @@ def decode_pairs(chunk: bytes) -> Iterator[tuple[bytes, bytes]]:
 
 
 class _PairCounter:
-    """Counts pairs. As a method of the sender, it would form a reference cycle that keeps an abandoned scan open."""
+    """Counts pairs. This is a separate class, because a reference cycle would keep an abandoned scan open."""
 
     def __init__(self) -> None:
         self.count = 0
@@ -63,8 +63,6 @@ class _PairCounter:
 
 
 class SnapshotSender:
-    """One snapshot being sent to one follower."""
-
     def __init__(
         self,
         machine: StateMachine,
@@ -83,7 +81,7 @@ class SnapshotSender:
         # Totals so far, for progress reports.
         self.sent_bytes = 0
         self.read_pairs = _PairCounter()
-        # The speed limit holds back the next chunk until then.
+        # The speed limit holds back the next chunk until this time.
         self.due_at = now
         self._chunks = encode_pairs(self.read_pairs.counted(machine.snapshot()), settings.snapshot_chunk_bytes)
         self._next_chunk: bytes | None = next(self._chunks)
@@ -96,7 +94,7 @@ class SnapshotSender:
         return self._next_chunk is not None and self._sent - self._acknowledged < self._window_chunks
 
     def next_messages(self, term: int, now: float = 0.0, bytes_per_s: int = 0) -> list[Message]:
-        """Return the chunks that the window and the speed limit allow now. A limit of 0 means none."""
+        """Return the chunks that the window and the speed limit allow now. `bytes_per_s` of 0 means no limit."""
         messages: list[Message] = []
         while self._next_chunk is not None and self.can_send and (not bytes_per_s or now >= self.due_at):
             chunk, self._next_chunk = self._next_chunk, next(self._chunks, None)
@@ -132,7 +130,7 @@ class SnapshotSenders:
 
     def __init__(self, machine: StateMachine, settings: ReplicationSettings) -> None:
         self.requested: set[str] = set()
-        # When the next chunk that only the speed limit holds back is due.
+        # The earliest time at which the speed limit allows a waiting chunk to be sent.
         self.due_at = math.inf
         self._machine = machine
         self._settings = settings
@@ -158,12 +156,10 @@ class SnapshotSenders:
         return peers
 
     def index_of(self, peer: str) -> int | None:
-        """The index of the snapshot being sent to `peer`, if there is one."""
         sender = self._senders.get(peer)
         return sender.index if sender is not None else None
 
     def next_messages(self, peer: str, term: int, now: float = 0.0, bytes_per_s: int = 0) -> list[Message]:
-        """Return the chunks for `peer` that its window and the speed limit allow now."""
         sender = self._senders.get(peer)
         if sender is None:
             return []
@@ -206,8 +202,6 @@ class SnapshotSenders:
 
 
 class SnapshotReceiver:
-    """Stages an incoming snapshot on a follower."""
-
     def __init__(self, machine: StateMachine) -> None:
         self._machine = machine
         self._installer: StateInstaller | None = None

@@ -12,9 +12,8 @@ from replication.raft.read_barrier import SHORT_LEASE_S
 
 # When the leader's stream closes, a pre-vote starts within this time instead of after a full election timeout.
 _LINK_LOST_DELAY_MAX_S: Final = 0.15
-# Timeouts double with each consecutive term that has no leader, at most this many times. A vote takes two syncs and a
-# round trip. If that exceeds the timeout (a slow disk, a busy machine), each candidate would be interrupted by the
-# next.
+# Timeouts double with each consecutive leaderless term, at most this many times. A vote takes two syncs and a round
+# trip. If that exceeded the timeout (slow disk, busy machine), each candidate would be interrupted by the next.
 _DOUBLINGS_MAX: Final = 4
 
 
@@ -24,7 +23,7 @@ class ElectionTimeouts:
         self._voters: tuple[str, ...] = ()
         # The number of terms that have started since a leader was last known.
         self.leaderless_terms = 0
-        # The leader that a timeout was sampled for, until when it is reused, and the timeout.
+        # The last sampled timeout, as (leader, reuse until, seconds).
         self._cached = ("", 0.0, 0.0)
 
     def set_voters(self, voters: tuple[str, ...]) -> None:
@@ -55,12 +54,12 @@ class ElectionTimeouts:
         return self._sample_in_slot(leader, SHORT_LEASE_S, _LINK_LOST_DELAY_MAX_S)
 
     def _sample_in_slot(self, leader: str, low: float, high: float) -> float:
-        """Sample from this voter's own part of the range.
+        """Sample a timeout from this voter's own slot of [low, high].
 
         All followers lose their leader at the same moment. Two that campaigned at once would split the vote and then
         wait for another election timeout.
         """
         others = [voter for voter in self._voters if voter != leader]
-        # The order differs from group to group, so that one node does not end up leading all of them.
+        # The order of slots differs from group to group, so that one node does not end up leading all groups.
         slot = (others.index(self._parts.self_id) + self._parts.group_id) % len(others)
         return low + (high - low) / len(others) * (slot + self._parts.randomness.uniform(0.0, 0.5))

@@ -1,7 +1,7 @@
 """Decides how much of a log can be dropped.
 
 Invariants: only applied entries are dropped. Entries that a follower still needs are kept up to a limit, because under
-load it would otherwise need one snapshot after another.
+load the follower would otherwise need one snapshot after another.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from replication.group import ReplicationSettings
 
 # The log may grow to this multiple of its usual length for an unresponsive follower.
 RATIO_FOR_ABSENT_MAX = 2.0
-# The same limit for a follower that is catching up.
+# The log may grow to this multiple of its usual length for a follower that is catching up.
 RATIO_FOR_PRESENT_MAX = 8.0
 
 
@@ -24,9 +24,9 @@ def length_ratio(entries: int, payload_bytes: int, settings: ReplicationSettings
 def entries_to_drop(
     *, entries: int, first_index: int, applied_index: int, ratio: float, absent: Iterable[int], present: Iterable[int]
 ) -> int:
-    """The number of entries after `first_index` to drop from a log that is `ratio` times its usual length.
+    """Return how many entries after `first_index` to drop from a log that is `ratio` times its usual length.
 
-    `absent` has the indexes that the unresponsive followers have reached, and `present` those of the others.
+    `absent` and `present` hold the indexes that the unresponsive and the responsive followers have reached.
     """
     floor = applied_index
     if ratio <= RATIO_FOR_PRESENT_MAX:

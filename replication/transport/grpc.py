@@ -2,9 +2,9 @@
 
 The dialing side only sends, and the accepting side only responds to the hello.
 
-Invariants: a stream is first-in-first-out and fenced. Each connection has a higher epoch than the previous one, the
-acceptor drops anything that arrives on an older one, and both ends are notified when it breaks. Messages are never
-carried over to the next connection. The groups resume by probing.
+Invariants: a stream is first-in-first-out and fenced. Each connection has a higher epoch than its predecessor, and the
+acceptor drops anything that arrives on an older connection. Both ends are notified when a connection breaks. Messages
+are never carried over to the next connection. The groups resume by probing.
 """
 
 from __future__ import annotations
@@ -35,8 +35,8 @@ QUEUED_BYTES_MAX = 48 * 1024 * 1024
 # A frame is closed at this size, because both ends hold several copies of it in transit.
 FRAME_BYTES_MAX = 1024 * 1024
 _HELLO_TIMEOUT_S = 2.0
-# The errors with which the network or the peer can end a stream. A writer that wakes up after the call has ended, but
-# before its reader has, gets InvalidStateError, which must not stop the process.
+# The errors with which the network or the peer can end a stream. InvalidStateError is included because a writer gets it
+# if it wakes up after the call has ended but before the reader notices.
 _BROKEN = (
     grpc.aio.AioRpcError,
     grpc.aio.UsageError,
@@ -46,7 +46,7 @@ _BROKEN = (
     EOFError,
 )
 _RECONNECT_DELAY_S = 0.1
-# Each attempt costs both nodes a handshake.
+# The longer reconnect delay after a TLS error, because each attempt costs both nodes a handshake.
 _TLS_ERROR_DELAY_S = 0.5
 
 
@@ -71,8 +71,6 @@ class PeerEvents(Protocol):
 
 
 class PeerLink:
-    """The stream from this node to one peer."""
-
     def __init__(
         self,
         *,
@@ -271,7 +269,6 @@ class PeerLinks:
             link.send(group_id, message)
 
     def flush(self) -> None:
-        """Send the queued messages now, instead of after the current turn."""
         for link in self.links.values():
             link.flush()
 
@@ -297,10 +294,10 @@ class PeerService:
         on_peer_address: Callable[[str, str], None] = lambda _peer, _address: None,
         compare_directories: Callable[[str, Mapping[str, int]], str] = lambda _peer, _ids: "",
     ) -> None:
-        """`peers` may change. `count_unknown` is called for each message of a kind that only a newer program knows.
+        """`peers` is a live collection. `count_unknown` is called for each message of a kind from a newer release.
 
-        `on_peer_address` gets the id and address of every node of this cluster that connects, even an unknown one.
-        `compare_directories` gets a peer and its `first_directories`, and returns why it is refused, if it is.
+        `on_peer_address` gets the id and address of every node of this cluster that connects, even if it is not in
+        `peers`. `compare_directories` gets a peer and its `first_directories`, and returns a reason to refuse it or "".
         """
         self._compare_directories = compare_directories
         self._on_peer_address = on_peer_address

@@ -38,17 +38,15 @@ class ShapedPipe(Generic[Frame]):
         self._closed = False
 
     def change(self, effects: LinkEffects) -> None:
-        """Apply `effects` from now on."""
         self._shaper.change(self._monotonic(), effects)
         self._changed.set()
 
     def reset(self) -> None:
-        """Break the stream now."""
         self._reset = True
         self._changed.set()
 
     async def put(self, frame: Frame, size: int) -> None:
-        """Add a frame, waiting while the pipe is full. Raises LinkBroken if the reader has closed it."""
+        """Add a frame, waiting while the pipe is full. Raises LinkBroken if the reader has closed the pipe."""
         await self._has_capacity.wait()
         if self._closed:
             raise LinkBroken("the stream has ended")
@@ -135,7 +133,7 @@ class ShapedCall:
             return await self._call.read()
         except asyncio.CancelledError:
             current = asyncio.current_task()
-            # Cancelling the call looks to its reader like its own cancellation, which would end the link's task.
+            # Cancelling the call raises CancelledError in its reader, which would end the link's task.
             if self._broken is not None and current is not None and not current.cancelling():
                 raise self._broken from None
             raise

@@ -39,7 +39,6 @@ class LinkEffects:
     bytes_per_s: int = 0  # 0 means no limit
 
     def combined_with(self, other: LinkEffects) -> LinkEffects:
-        """Combine these effects with `other`, as if both applied to one link."""
         limits = [limit for limit in (self.bytes_per_s, other.bytes_per_s) if limit]
         return LinkEffects(
             cut=self.cut or other.cut,
@@ -93,7 +92,7 @@ class Shaper(Generic[Frame]):
             due += effects.latency_s + effects.jitter_s * sample()
         if effects.loss:
             due += self._retransmissions_s(now, sample)
-        # No frame overtakes one that jitter or loss has delayed.
+        # Keep the order: no frame may overtake a frame that jitter or loss has delayed.
         self._last_due = max(self._last_due, due)
         self._queue.append((self._last_due, size, frame))
         self.queued_bytes += size
@@ -109,7 +108,7 @@ class Shaper(Generic[Frame]):
         return waited_s
 
     def pop(self, now: float) -> Frame | None:
-        """The next frame if it may pass now."""
+        """Remove and return the next frame if it may pass now, otherwise None."""
         if not self._queue or self._passes_at() > now:
             return None
         _, size, frame = self._queue.popleft()
