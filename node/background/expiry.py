@@ -77,9 +77,7 @@ def sweep_slice(
     monotonic: Callable[[], float],
     ends_at: float,
 ) -> Slice:
-    """Scan rows from the logical key `cursor` until the monotonic time `ends_at` or EXPIRES_IN_FLIGHT_MAX expired
-    items.
-    """
+    """Scan rows from the logical key `cursor`, until the time `ends_at` or EXPIRES_IN_FLIGHT_MAX expired items."""
     expired: list[bytes] = []
     start, end = keyspace.table_range(table.table_id)
     head = keyspace.PREFIX_BYTES + len(start)

@@ -22,9 +22,7 @@ SWAP_GRACE_S: Final = 1.0
 
 
 def entries_for(tables: Iterable[pb.Table], marks: Mapping[int, bool]) -> Iterator[log_pb2.LogEntry]:
-    """Yield the entries that a data partition's leader must propose. `marks` is the partition's
-    EncryptionMarks.tables.
-    """
+    """Yield the entries that a data partition's leader must propose. `marks` is EncryptionMarks.tables."""
     for table in filter(encryption.is_encrypting, tables):
         is_final = table.encryption == pb.ENCRYPTION_PURGING
         if table.table_id not in marks or (is_final and not marks[table.table_id]):

@@ -100,9 +100,7 @@ class EncryptionUpkeep:
         return ""
 
     def follow(self, tables: Iterable[pb.Table], *, is_catalog_confirmed: bool) -> None:
-        """Start any purge, rewrite or key rotation that is due. A possibly stale (unconfirmed) catalog rotates no
-        key.
-        """
+        """Start any purge, rewrite or key rotation that is due. Rotation waits until the catalog is not stale."""
         catalog = self._host.catalog
         if catalog is None or not catalog.encryption.root_key_id or self._is_working:
             return
@@ -132,9 +130,7 @@ class EncryptionUpkeep:
         return {one for replica in self._host.replicas.values() for one in replica.state.encryption.to_purge}
 
     def _forget_outdated(self) -> None:
-        """Stop counting a table as purged if a replica has since applied its final mark or may still write
-        plaintext.
-        """
+        """Unmark a purged table if a replica has since applied its final mark or may still write plaintext."""
         if self._purged:
             self._purged = {one for one in self._purged - self._replayed() if self._is_final(one)}
 

@@ -194,9 +194,7 @@ def _update(
 
 
 def _literal_names(update: Update, bindings: Bindings) -> frozenset[str]:
-    """Return the top-level attributes whose new type the request alone fixes: by ADD, or SET to a value or
-    arithmetic.
-    """
+    """Return the top-level attributes whose new type the request fixes: by ADD, or SET to a value or arithmetic."""
     names: set[str] = set()
     for node in update.nodes:
         elements = node.path.elements

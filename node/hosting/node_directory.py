@@ -65,9 +65,7 @@ class NodeDirectory:
 
     @property
     def unlisted(self) -> dict[str, str]:
-        """The addresses of nodes that connected but are not in this node's catalog, which must therefore be
-        outdated.
-        """
+        """The addresses of nodes that connected but are missing from this node's (outdated) catalog."""
         return {node_id: address for node_id, address in self._announced.items() if node_id not in self._listed}
 
     def take(self, catalog: catalog_pb2.Catalog) -> bool:

@@ -317,9 +317,7 @@ class Replica:
             leadership.close()
 
     def refuse_held(self) -> None:
-        """Reject all queued operations with NOT_LEADER, and fail the queued internal entries. None is in the log
-        yet.
-        """
+        """Reject all queued operations with NOT_LEADER, and fail the queued internal entries."""
         leader = self.group.leader_id
         writes = self._writes.clear()
         reads, self._reads = self._reads, []

@@ -181,9 +181,7 @@ class Replicas(dict[int, Replica]):
         return has_stored
 
     def _known_membership(self, group_id: int) -> Membership:
-        """Return the newest membership seen in any catalog. It is persisted because a recovered catalog may be
-        older.
-        """
+        """Return the newest membership seen in any catalog. It is persisted, as a recovered catalog may be older."""
         if group_id not in self._known_memberships:
             self._known_memberships[group_id] = read_known_membership(self._parts.store, group_id)
         return self._known_memberships[group_id]

@@ -217,9 +217,7 @@ class Feeder:
 
 
 def _may_pipeline(state: _Target, waiting: deque[OutboxRecord]) -> bool:
-    """Whether there are new records, and so few unacknowledged records that they can all be resent with the new
-    ones.
-    """
+    """Whether there are new records, and the unacknowledged records are few enough to be resent with them."""
     if state.sent_at is None or waiting[-1].sequence <= state.newest:
         return False
     if state.sent_to < state.newest:

@@ -135,9 +135,7 @@ def handle_rows(
 
 
 def _charge_old_images(context: WriteContext, proposal: Proposal, table_id: int, keys: Iterable[bytes]) -> None:
-    """Add the old images that a stream will record to the proposal's size. Small deletes can yield gigabytes of
-    them.
-    """
+    """Count a stream's old images in the proposal's size, because small deletes can yield gigabytes of them."""
     if context.state.history.reads_old_items(table_id):
         proposal.size += sum([len(context.pending.newest(key) or b"") for key in keys])
 

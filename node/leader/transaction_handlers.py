@@ -123,9 +123,7 @@ def _vote_no(context: WriteContext, proposal: Proposal, session: RouterSession, 
 def handle_applied_everywhere(
     _context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
-    """Handle TRANSACTIONS_APPLIED: log that every partition has applied the transactions, so their records can
-    expire.
-    """
+    """Handle TRANSACTIONS_APPLIED: log that all partitions applied the transactions, so their rows can expire."""
     ids = operation.item
     record = proposal.add_record(len(ids), session, operation.id, None)
     record.applied_everywhere.extend([ids[at : at + ID_BYTES] for at in range(0, len(ids), ID_BYTES)])

@@ -42,9 +42,7 @@ class CatalogPartitionState(PartitionState):
         return results
 
     def recover_from_quorum_loss(self) -> int:
-        """Skip the ids and versions that lost entries may have used, because partitions may hold rows of a lost
-        table.
-        """
+        """Skip the ids and versions that lost entries may have used. Partitions may hold rows of a lost table."""
         self.catalog.skip_forgotten()
         self._save()
         return super().recover_from_quorum_loss()

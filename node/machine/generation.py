@@ -108,9 +108,7 @@ class Generation:
                 self.store.delete_range(family, prefix, keyspace.after(prefix))
 
     def delete_own_share(self) -> None:
-        """Delete this generation except other partitions' rows. The batch must not hold any of this partition's
-        rows.
-        """
+        """Delete this generation except other partitions' rows. The batch must hold no rows of this partition."""
         store, prefix, lineage = self.store, self.prefix, self.lineage
         delete_share(store, lineage.rows_prefix, lineage.first_hash, lineage.end)
         store.delete_range(Family.DATA, prefix, prefix + keyspace.after(keyspace.OWN_RECORDS))

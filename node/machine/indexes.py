@@ -220,9 +220,7 @@ class IndexRecords:
             self.unfinished.add(index_id)
 
     def trim(self, prefix: bytes, trim: log_pb2.OutboxTrim) -> None:
-        """Delete the outbox records that the target has applied. They are deleted by key, as the batch cannot be
-        scanned.
-        """
+        """Delete the outbox records that the target has applied, key by key, as the batch cannot be scanned."""
         target = trim.target
         waiting = self.outbox.get(target)
         if waiting is None:

@@ -110,9 +110,7 @@ class TransactionRecords:
         return []
 
     def _vote(self, prefix: bytes, vote: log_pb2.TransactionVote, hybrid_time: int) -> list[CommittedWrite]:
-        """Record a vote, and return the writes that it commits. A second vote, which no leader should log, is
-        ignored.
-        """
+        """Record a vote and return the writes that it commits. A second vote (never expected) is ignored."""
         transaction_id, choice = vote.id, vote.answer.vote
         if transaction_id in self.known:
             return []
@@ -175,9 +173,7 @@ class TransactionRecords:
         self._store.put(_OUTBOX, prefix + keyspace.transaction_key(transaction_id), stored)
 
     def _forget(self, prefix: bytes, oldest_kept: int) -> None:
-        """Evict the oldest closed transactions. Those closed by one entry go together, as a restart loses their
-        order.
-        """
+        """Evict the oldest closed transactions, one log entry's at a time, as a restart loses any finer order."""
         while self._closed and (self._closed[0][0] < oldest_kept or len(self.known) - len(self.unfinished) > ROWS_MAX):
             for transaction_id in self._closed.popleft()[1]:
                 self.known.remove(transaction_id)

@@ -119,7 +119,5 @@ class StallWatch:
         return commands
 
     def failed_receivers(self) -> dict[int, set[str]]:
-        """For each move whose new replica has not responded to its leader, return the nodes tried so far, by
-        partition.
-        """
+        """Return the nodes tried so far, by partition, for each move whose new replica is not responding."""
         return {one: move.tried for one, move in self._moves.items() if move.waited_s >= self._timeout_s}

@@ -194,9 +194,7 @@ class HostCollector(Collector):
         self._call_soon_threadsafe = call_soon_threadsafe
 
     def collect(self) -> Iterable[CounterMetricFamily | GaugeMetricFamily]:
-        """Collect the gauges, in the scrape's thread. The result is empty if the event loop does not respond in
-        time.
-        """
+        """Collect the gauges in the scrape's thread. The result is empty if the event loop is too slow."""
         found: concurrent.futures.Future[Families] = concurrent.futures.Future()
 
         def read() -> None:

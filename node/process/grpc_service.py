@@ -406,9 +406,7 @@ class NodeService:
             await context.abort(grpc.StatusCode.UNAVAILABLE, "leadership was lost during the request")
 
     async def _until_served(self, version: int) -> None:
-        """Wait until every live node and router has catalog `version`. Give up after SERVED_S, in case a process
-        died.
-        """
+        """Wait until every live node and router has catalog `version`, or for SERVED_S in case a process died."""
         for _ in range(int(SERVED_S / _STEP_S)):
             if self._tables.served_version() >= version:
                 return

@@ -38,9 +38,7 @@ class SharedPrefixes:
         return prefix in self.by_group.values()
 
     def in_range_of(self, group_id: int) -> list[bytes]:
-        """Return the group's own prefixes that hold any partition's shared rows, in order, even if the group has
-        left.
-        """
+        """Return the prefixes of this group that still hold shared rows, in order, even if the group has left."""
         start, end = keyspace.group_range(group_id)
         return sorted({prefix for prefix in self.by_group.values() if start <= prefix < end})
 

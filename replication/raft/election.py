@@ -162,7 +162,7 @@ class Election:
 
     # ------------------------------------------------------------------ voting
     def on_pre_vote_request(self, candidate: str, request: Message, *, has_live_leader: bool) -> None:
-        """Grant the pre-vote if the candidate could win. If the candidate's log is too old, campaign soon instead."""
+        """Grant the pre-vote if the candidate could win. If its log is too old, start a pre-vote here soon."""
         engine = self._engine
         if self._journal.is_rebuilding:
             return

@@ -82,9 +82,7 @@ class Leader:
             engine.commit_up_to(index)
 
     def entry_applied(self, index: int, result: object) -> None:
-        """Complete the proposal at `index`. A leader never overwrites its log, so the applied entry is that
-        proposal.
-        """
+        """Complete the proposal at `index`. A leader never overwrites its log, so the entry is what it proposed."""
         callback = self._proposals.pop(index, None)
         if callback is not None:
             callback(ProposalOutcome.COMMITTED, result)
@@ -118,9 +116,7 @@ class Leader:
         self.replicator.accepted(progress, response.index, now, serves_reads=response.serves_reads)
 
     def on_shared_acknowledgement(self, peer: str, term: int, index: int, sent_at: float, serves_reads: bool) -> bool:
-        """The fast path for one record of an APPENDS_OK. Returns False, without any effect, if the slow path is
-        needed.
-        """
+        """The fast path for one record of an APPENDS_OK. Returns False, with no effect, if it cannot be used."""
         progress = self.replicator.followers.get(peer)
         if progress is None or not progress.is_trusted or progress.is_probing or term != self._engine.term:
             return False

@@ -20,8 +20,7 @@ class Grant:
     """The condition for ending a rebuild, issued by a leader of `term` that every other voter has confirmed."""
 
     term: int
-    # The leader's last index at the grant. It covers every entry that the replica acknowledged and that can still
-    # commit.
+    # The leader's last index at the grant. It covers every acknowledged entry that is or may become committed.
     index: int
     # The commit index at the grant. Once it is applied, eventual reads return nothing older than before the loss.
     commit_index: int

@@ -144,9 +144,7 @@ class Recovery:
         return bool(self._reports) and all(peer in self._reports for peer in self._surveyed_peers())
 
     def _voters_since(self) -> tuple[int, int]:
-        """Return the position of the membership entry for `successor`, or (0, 0) until _FRUITLESS_SURVEYS have
-        passed.
-        """
+        """Return the membership entry's (term, index), or (0, 0) until _FRUITLESS_SURVEYS surveys have completed."""
         journal, index = self._journal, self._members.membership.index
         if self._complete_surveys >= _FRUITLESS_SURVEYS and journal.first_index < index <= journal.last_index:
             return journal.term_at(index), index

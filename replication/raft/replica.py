@@ -283,17 +283,13 @@ class RaftReplica:
         return True
 
     def apply_through(self, index: int, term: int) -> None:
-        """Apply the log up to the entry (`index`, `term`) if the log has it. The entry must be known to be
-        committed.
-        """
+        """Apply the log up to the entry (`index`, `term`), which must be committed, if the log has that entry."""
         if self.applied_index < index <= self.journal.last_index and self.journal.term_at(index) == term:
             self.engine.commit_up_to(index)
             self._apply()
 
     def _truncate_log(self) -> None:
-        """Shorten a log that is too long. This is crash-safe, as the entries' effects are written before the
-        deletion.
-        """
+        """Shorten a log that is too long. This is crash-safe: the entries' effects are written before the deletion."""
         journal, settings = self.journal, self.parts.settings
         if len(journal.entries) <= settings.log_entries_kept and journal.payload_bytes <= settings.log_bytes_kept:
             return
@@ -336,7 +332,8 @@ class RaftReplica:
         """Become the leader of a newly created child group, because this node leads the parent in `parent_term`.
 
         The child starts in the term of the entry that created it, and every candidate campaigns in a later term. If the
-        parent is still in that first term, only this node can claim it, so no votes are needed. Otherwise it campaigns.
+        parent is still in that term, no other node can claim it, so no votes are needed. Otherwise this replica
+        campaigns.
         """
         if not self.election.may_lead:
             return
