@@ -27,8 +27,7 @@ from topology.settings.cluster import DAY_MS, StreamSettings
 from wire import catalog_pb2, data_pb2, log_pb2
 
 STREAMS_PER_PASS = 64
-# Times in commands are rounded down to a multiple of this, so that consecutive passes yield duplicates, which are
-# skipped.
+# Times in commands are rounded down to this step, so that consecutive passes yield duplicates, which are skipped.
 _TIME_STEP_MS = 250
 
 
@@ -36,8 +35,7 @@ class StreamUpkeep:
     def __init__(self, settings: StreamSettings, clock: Clock) -> None:
         self._settings = settings
         self._clock = clock
-        # A clock jump is distrusted for the longest retention period. By then, all records from before the jump have
-        # expired.
+        # A clock jump is distrusted for the longest retention period, by when all older records have expired.
         self._steady_clock = SteadyClock(clock, confirm_jump_s=DAY_MS / 1000)
         # By (partition, stream id). Entries for the catalog's partition measure how long a stream has been disabled.
         self._ages: dict[tuple[int, int], StreamAges] = {}

@@ -32,8 +32,7 @@ class Quiescence:
             replicas.groups, settings, clock.monotonic, lambda group_id: replicas[group_id].has_work, send, take
         )
         self.is_on = False
-        # While quiescent, the delay until the host's next timer call. `on_end` is called if quiescence ends before
-        # that.
+        # While quiescent, the delay until the host's next timer call. `on_end` is called if quiescence ends sooner.
         self.seconds = 0.0
         self.on_end: Callable[[], None] = lambda: None
         self._next_event_at = 0.0

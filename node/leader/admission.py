@@ -24,8 +24,7 @@ PROPOSED_BYTES_MAX = 2 * 1024 * 1024
 # followers cannot keep up, so further writes would commit only after their clients have timed out.
 SLOW_COMMIT_S: Final = 0.25
 SLOW_PROPOSED_BYTES_MAX: Final = 256 * 1024
-# The limit on uncommitted large writes across all partitions that a node leads, so that small writes still get disk
-# time.
+# The limit on uncommitted large writes in all partitions that a node leads. It leaves disk time for small writes.
 NODE_LARGE_BYTES_MAX: Final = 4 * 1024 * 1024
 # A write that has been queued for longer than this is rejected as OVERLOADED.
 WAIT_S_MAX = 0.5
@@ -105,8 +104,7 @@ class WriteQueue:
         self._small = _Lane(is_large=False)
         self._large = _Lane(is_large=True)
         self._urgent: list[QueuedOperation] = []
-        # A write whose evaluation was deferred (node.leader.evaluator). The queue pauses for it, and it then goes
-        # first.
+        # A write whose evaluation was deferred (node.leader.evaluator). The queue pauses, then resumes with it.
         self._deferred: WriteGroup | None = None
         self._is_paused = False
         # The number of writes in the four queues above. It is cached because every turn of every replica checks it.

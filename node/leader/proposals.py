@@ -73,8 +73,7 @@ class Proposal:
         # Mutation positions by request id, built on demand.
         self._positions: dict[bytes, int] = {}
         self._indexed_count = 0
-        # None while the entry is being built, the serialized entry after `seal`, and empty once `position_of` parsed
-        # it.
+        # None while the entry is being built, its bytes after `seal`, and empty once `position_of` has parsed them.
         self._sealed: bytes | None = None
 
     @property

@@ -54,8 +54,7 @@ class History:
         self._payload = b""
         # The outbox in `recording` of each global table, by table id.
         self.outboxes: dict[int, RegionOutbox] = {}
-        # Strongly consistent global tables, which only their journals write to. A router that bypasses the journal must
-        # retry.
+        # Strongly consistent global tables. Only their journals write to them, and any other write must be retried.
         self.strong_tables: set[int] = set()
         # Tables that reject client writes: `strong_tables`, and replica tables that are shipping their last writes.
         self.closed_tables: set[int] = set()

@@ -418,8 +418,7 @@ class NodeService:
         return self._tables.take_report(request)
 
 
-# The timeout for an operator's leadership transfer, the timeout for a catalog to reach every node, and the poll
-# interval.
+# The timeouts for an operator's leadership transfer and for a catalog to reach all nodes, and the poll interval.
 TRANSFER_S = 1.0
 SERVED_S = 2.0
 _STEP_S = 0.02

@@ -67,8 +67,7 @@ from wire.metrics_port import serve_metrics
 
 log = logs.get_logger()
 
-# Log entries and request ids are long-lived. Collect in small batches: scanning 50,000 objects blocks the loop for 20
-# ms.
+# Log entries and request ids are long-lived. Collect in small batches: scanning 50,000 objects blocks for 20 ms.
 _GC_THRESHOLDS = (2000, 1, 10_000)
 
 

@@ -68,8 +68,7 @@ class RouterSession:
         """`memory` is the node's shared budget. If it is omitted, the session gets a budget of its own."""
         self.router_id = ""
         self.az = ""
-        # The router's process id, and this stream's number among that process's streams to this node. Empty if not
-        # sent.
+        # The router's process id, and this stream's number among its streams to this node. Empty if not sent.
         self.process_id = b""
         self.stream = 0
         # Set once the router has opened a newer stream. Late operations on this stream must then be dropped.

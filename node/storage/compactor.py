@@ -18,8 +18,7 @@ from node.storage.rocks import RocksStore
 from replication.ports import Family
 from runtime.files import free_bytes, total_bytes
 
-# Steps are kept small because a stopping node waits for the running step. An open scan pins the files that steps
-# replace.
+# Steps are small because a stopping node waits for the running step. An open scan pins the replaced files.
 STEP_BYTES: Final = 256 * MIB
 # Extra space for the manifest, the next log file and the writes that arrive during a step.
 MARGIN_BYTES: Final = 4 * MIB

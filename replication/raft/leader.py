@@ -305,8 +305,7 @@ class Leader:
     def _missing_confirmations(self, peer: str) -> list[str]:
         """Return the voters that have not confirmed this leader since `peer` lost its disk.
 
-        Voters whose removal is not committed yet are included, because they may still count a vote that `peer` has
-        lost.
+        This includes voters whose removal is not committed yet, because they may still count a vote that `peer` lost.
         """
         memberships = self._journal.memberships_since(self._engine.commit_index)
         voters = {voter for membership in memberships for voter in membership.voters}
