@@ -67,7 +67,9 @@ class Script(run.Run):
             await self.ask("PutItem", {"TableName": TABLE, "Item": {"k": {"S": key}, "v": {"S": value}}}, "r1")
 
     async def split(self) -> None:
-        await self.faults._splitter._ask(data_pb2.SplitRequest(partition=PARENT, first_hash=b"\x80".ljust(16, b"\0")))
+        await self.faults._splitter._request_split(
+            data_pb2.SplitRequest(partition=PARENT, first_hash=b"\x80".ljust(16, b"\0"))
+        )
         await until(lambda: self.cluster.checks.ranges.children)
 
     def expect(self, what: str, items: list[Json], value: str) -> None:
