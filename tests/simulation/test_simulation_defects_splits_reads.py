@@ -151,7 +151,7 @@ def _without_range_check(patch: Patch, owner: type, name: str) -> None:
 
 def read_moved_keys_eventually(patch: Patch) -> None:
     """A parent answers the eventual reads that an old map sends to it."""
-    _without_range_check(patch, EventualReads, "_answer")
+    _without_range_check(patch, EventualReads, "_serve")
 
 
 def read_moved_keys_in_one_round(patch: Patch) -> None:
