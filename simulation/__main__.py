@@ -38,7 +38,6 @@ def _repeat_with(seed: int, only: str, splits: str) -> str:
 def explain(
     report: Report, *, group: int | None = None, key: str | None = None, only: str = "", splits: str = ""
 ) -> str:
-    """Format a run's trace, knobs and violation, and the command that reproduces it."""
     lines = report.trace.filter(group=group, key=key) if report.trace is not None else []
     trace = "\n".join(map(str, lines))
     return f"{trace}\n{report.knobs}\n{report.violation or 'no violation'}\n{_repeat_with(report.seed, only, splits)}"

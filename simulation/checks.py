@@ -60,9 +60,7 @@ _Position = tuple[int, int, int, int, int]
 
 
 class _ReplicaRecord:
-    """What the checks last saw of one replica object. A restart, or a group that returns to a node, gets a new
-    record.
-    """
+    """The last observed state of one replica object. A replica that is reopened gets a new record."""
 
     __slots__ = ("commit_checked", "position", "replica")
 
@@ -75,8 +73,6 @@ class _ReplicaRecord:
 
 
 class Checks:
-    """The safety checks of one cluster, and the records that they compare against."""
-
     def __init__(self, world: World) -> None:
         self._world = world
         # (group, term) -> the leader of that term.
@@ -115,7 +111,7 @@ class Checks:
         self.leases = Leases(world, self.hosts, self.clocks)
         self._turns = 0
         self._to_reopen: set[str] = set()
-        # Whether disk failures may have destroyed committed entries, and the values that those entries wrote.
+        # Whether disk failures may have destroyed committed entries, and the workload values in those entries.
         self.may_have_lost = False
         self.forgettable_values: set[bytes] = set()
         self.situations = Situations()
@@ -169,7 +165,7 @@ class Checks:
             listener(process, event, fields)
 
     def forget_since(self, moment: float) -> None:
-        """Allow for every disk losing what it stored since `moment`, after which groups may reuse terms and indexes."""
+        """Allow for the loss of everything stored since `moment`. Groups may then reuse terms and indexes."""
         self.may_have_lost = True
         self.majorities.forget_splits()
         self.forgettable_values.update(value for value, at in self.committed_at.items() if at >= moment)
@@ -177,9 +173,7 @@ class Checks:
             records.clear()
 
     def disk_failed(self, node_id: str) -> None:
-        """Record that a node's disk lost data. Its votes for itself are void unless it won, as that candidacy is
-        over.
-        """
+        """Record a disk's data loss. The node's votes for itself become void, except in terms that it won."""
         self.majorities.disk_failed(node_id)
         self.ranges.disk_lost(node_id)
         for key, candidate in list(self._votes.items()):
@@ -206,13 +200,13 @@ class Checks:
     def _check_applied(self, group: RaftReplica, index: int, payload: bytes) -> None:
         """Check State Machine Safety: no two replicas apply different entries at the same index."""
         node_id, group_id, checksum = group.self_id, group.group_id, (group.journal.term_at(index), zlib.crc32(payload))
-        # After a recovery, a follower that lost its log's tail applies its old log, committed or not, to make a
-        # last-resort copy of a child (decision 0042). It discards its own state in the same turn, and a copy that has
-        # the split is preferred.
+        # After a recovery, a follower that lost its log's tail applies its old log, committed or not, to build a
+        # fallback copy of a child (decision 0042). A copy from a replica that has the split takes precedence, and the
+        # follower discards the resulting parent state in the same turn.
         if group.journal.has_lost_tail and group.engine.role == FOLLOWER and group.term - checksum[0] >= TERMS_SKIPPED:
             return
         agreed = self._applied.get((group_id, index))
-        # A recovery may apply a stale entry in place of one that all its voters have lost.
+        # A recovery may apply a stale entry at an index whose committed entry all voters have lost.
         if agreed is None or (self.may_have_lost and agreed[0] != checksum[0]):
             self._applied[group_id, index] = checksum
             entry = log_pb2.LogEntry.FromString(payload)

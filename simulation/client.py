@@ -49,8 +49,6 @@ class RequestOutcome(enum.Enum):
 
 
 class ClientResponse(NamedTuple):
-    """The result of a request, which may be a timeout or a connection error."""
-
     outcome: RequestOutcome
     body: dict[str, Any]
     code: str = ""

@@ -72,8 +72,6 @@ def cluster_settings(knobs: Knobs) -> ClusterSettings:
 
 
 class Cluster:
-    """The machines, routers and clients of one cluster, and the networks between them."""
-
     def __init__(self, world: World, knobs: Knobs) -> None:
         self.world = world
         self.knobs = knobs
@@ -155,7 +153,6 @@ class Cluster:
         NodeServices(process, self.settings, self.founding, self.pipes, self.held_reports, lambda: self.is_growing)
 
     def newest_catalog(self) -> catalog_pb2.Catalog | None:
-        """Return the newest catalog that any running node has."""
         return newest_catalog(self.machines.values())
 
     def pending_work(self) -> str:

@@ -26,10 +26,10 @@ from simulation.torn import TornTransactions
 from simulation.world import World
 
 AFTER_TRANSFER_S = (0.0, 0.02)
-# From a step by a time server to an operator who types the wrong hour.
+# The jumps range from a time server's correction to an operator setting the wrong hour.
 CLOCK_JUMPS_MS = (2_000, 60_000, 4 * 3_600_000)
 ROLLING_INTERVAL_S = (0.3, 2.0)
-# Less than any job's reserve (twice); enough only to copy a replica; too little to start a move.
+# 1 MiB is below every job's reserve, 20 MiB suffices only to copy a replica, and 300 MiB is too little to start a move.
 LOW_SPACE_BYTES = (1 << 20, 1 << 20, 20 << 20, 300 << 20)
 # The faults that can be aimed at a specific machine.
 _AIMABLE = (
@@ -39,8 +39,6 @@ _AIMABLE = (
 
 
 class Faults:
-    """Injects and heals the faults of one cluster."""
-
     def __init__(self, cluster: Cluster) -> None:
         self.counts: dict[str, int] = {}
         self._cluster = cluster
@@ -177,7 +175,7 @@ class Faults:
         self._heal([])
 
     def _heal(self, minority: list[Machine]) -> None:
-        """Heal links before restarting the processes that use them."""
+        """Stop the faults, and heal all machines except `minority`. Links are healed before processes restart."""
         self._is_stopped = True
         self._cluster.is_growing = False
         self._lost_disks.stop()

@@ -36,9 +36,7 @@ class Incarnation:
         self._deferred: deque[Action] = deque()
 
     def post(self, action: Action) -> None:
-        """Run `action` in this process. It is deferred while the process is paused, and dropped if the process is
-        dead.
-        """
+        """Run `action` in this process. Defer it if the process is paused, and drop it if the process is dead."""
         if not self.is_alive:
             return
         if self._deferred or self._world.now < self._paused_until:
@@ -96,7 +94,7 @@ class Incarnation:
         self._world.at(seconds, self.resume)
 
     def resume(self) -> None:
-        """Run the deferred actions in order, one per event so that turns can interleave, unless still paused."""
+        """Unless the process is still paused, run the deferred actions, one per event so that turns can interleave."""
         if not self.is_alive or self._world.now < self._paused_until or not self._deferred:
             return
         action = self._deferred.popleft()
@@ -104,6 +102,5 @@ class Incarnation:
         self._world.at(self._randomness.uniform(*ARRIVAL_SPACING_S), self.resume)
 
     def end_pause(self) -> None:
-        """End any pause immediately."""
         self._paused_until = 0.0
         self.resume()

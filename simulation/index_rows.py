@@ -27,7 +27,6 @@ def schema_of(table: catalog_pb2.Table) -> KeySchema:
 
 
 def differences_in(table: catalog_pb2.Table, states: dict[int, PartitionState]) -> list[str]:
-    """Compare all indexes of a catalog table with its items, and describe each difference."""
     return differences_of(table.indexes, states, table.table_id, schema_of(table))
 
 

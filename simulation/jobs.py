@@ -38,7 +38,7 @@ class WorkerProcess(RouterProcess):
     """One incarnation of a worker. It shares its router's network links and clock."""
 
     is_worker = True
-    # The work indicators at the time when the worker exited for lack of work. None while it is running.
+    # The result of `work_indicators` when the worker exited for lack of work. None while the worker is running.
     idle_indicators: list[int] | None = None
 
     def __init__(self, machine: RouterMachine, number: str, jobs: Mapping[str, Kind]) -> None:

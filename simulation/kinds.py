@@ -23,8 +23,8 @@ SPECIAL = {
     "dax": "simulate a cluster of DAX cache nodes",
     "throttling": "simulate only tables with throttling on",
 }
-# About every second seed is ordinary. Any 13 consecutive seeds cover all kinds. With 14, a kind would always or never
-# use encryption, which depends on the seed modulo 7.
+# About every second seed is ordinary, and any 13 consecutive seeds cover all kinds. Encryption depends on the seed
+# modulo 7, so with a rotation of 14 each kind would use it either always or never.
 *_ALTERNATING, _LAST = SPECIAL
 ROTATION = (*(kind for special in _ALTERNATING for kind in (ORDINARY, special)), _LAST)
 

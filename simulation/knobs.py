@@ -22,8 +22,6 @@ ZONES = {"n1": "az-a", "n2": "az-b", "n3": "az-c", "n4": "az-a", "n5": "az-b", "
 
 
 class Fault(enum.Enum):
-    """The kinds of fault that can be injected into a storage cluster."""
-
     KILL = "kill"  # the process dies, and the disk keeps all writes
     POWER_LOSS = "power_loss"  # the disk keeps a prefix of its writes, including all synced ones
     BLACKOUT = "blackout"  # several machines lose power at once
@@ -95,8 +93,6 @@ class Encryption(enum.Enum):
 
 
 class Load(enum.Enum):
-    """The workloads, which simulation.workloads implements."""
-
     REGISTERS = "registers"
     COUNTERS = "counters"
     LISTS = "lists"
@@ -123,8 +119,6 @@ class IndexLimits:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Knobs:
-    """The parameters of one simulated cluster."""
-
     replication: ReplicationSettings
     proposals_in_flight_max: int
     latency_s: float
@@ -161,21 +155,21 @@ class Knobs:
     padding_bytes: int = 0
     # The probability that a new stream starts by resending the last messages of the broken one.
     resend_probability: float = 0.0
-    # Limits of a partition's record of applied requests. With the production limits, no run would ever evict one.
+    # Limits of a partition's record of applied requests. With production limits, no run would evict a request.
     request_memory_ms: int = 60_000
     requests_max: int = 1 << 16
-    # With at least this many arrivals in a turn, a node delays appends to followers that no commit needs.
+    # With at least this many arrivals in a turn, a node delays the appends to followers outside the commit quorum.
     busy_arrivals: int = 4
     streams: StreamSettings = field(default_factory=StreamSettings)
     archive: ArchiveSettings = field(default_factory=ArchiveSettings)
-    # The size of archive objects. Pages and runs shrink to match, so a few items take many steps. 0: production sizes.
+    # The size of archive objects, or 0 for the default. Related limits shrink too, so that a few items take many steps.
     object_bytes: int = 0
     regions: RegionSettings = field(default_factory=RegionSettings)
     ttl_sweep_interval_ms: int = 60_000
     node_changes: tuple[NodeChange, ...] = ()
     membership: MembershipSettings = field(default_factory=MembershipSettings)
     encryption: Encryption = Encryption.NONE
-    # The number of splits that the operator requests, and the longest delay before the catalog learns of each.
+    # The number of splits that the operator requests, and the longest delay in reporting a split to the catalog.
     splits: int = 0
     split_report_delay_s: float = 0.0
     # The size at which a partition splits automatically, up to AUTOMATIC_SPLITS times per cluster. 0 disables this.
@@ -244,7 +238,7 @@ _SHAPES = ((4, 2), (4, 2), (4, 3), (5, 2), (5, 2), (5, 4), (3, 3))
 _DENSE_PROBABILITY = 0.08
 _SDK_PROBABILITY = 0.5
 _SLOW_PACE = 6.0
-# The streams workload is drawn separately, and shares the request rate with these.
+# The streams workload is sampled separately, and shares the request rate with the workloads in this list.
 _DRAWN_LOADS = [
     *(Load.REGISTERS, Load.COUNTERS, Load.LISTS, Load.BANK),
     *(Load.INDEXES, Load.TABLES, Load.TRANSFERS, Load.TRANSACTIONS),
@@ -252,7 +246,7 @@ _DRAWN_LOADS = [
 # Few seeds get extra workloads, because those that need workers cost several times as much as an ordinary seed.
 _EXTRA_LOADS = (Load.BACKUPS, Load.THROTTLED, Load.TRIGGERS, Load.STREAMS, Load.TRANSACTIONS)
 _EXTRA_LOADS_PROBABILITY = 0.06
-# Each key extends the workload that it maps to and uses the same values or tokens, so they cannot run together.
+# Maps a workload to the base workload that it replaces. Both use the same values or tokens, so they cannot coexist.
 _REPLACES = {Load.BACKUPS: Load.TRANSFERS, Load.THROTTLED: Load.INDEXES}
 _STREAMS_PROBABILITY = 0.2
 # Workers save a few kilobytes of job state every second. If the log cannot hold the saves made during one snapshot with
@@ -337,7 +331,7 @@ def _draw_streams(randomness: random.Random, pace: float) -> StreamSettings:
 def with_transactions(drawn: Knobs, randomness: random.Random) -> Knobs:
     """Return `drawn` with only transaction workloads, the TORN fault and a fault phase that is a third as long.
 
-    About as many transactions meet faults as in the average ordinary run, because most of those have no transactions.
+    Most ordinary runs have no transactions, so this exposes about as many transactions to faults as an average run.
     """
     loads = randomness.choice(((Load.TRANSFERS,), (Load.TRANSACTIONS,), (Load.TRANSFERS, Load.TRANSACTIONS)))
     return replace(drawn, loads=loads, faults=(*drawn.faults, Fault.TORN), faults_end_s=drawn.faults_end_s / 3)
@@ -364,7 +358,7 @@ def with_backups(drawn: Knobs, randomness: random.Random) -> Knobs:
 
 
 def with_throttling(drawn: Knobs) -> Knobs:
-    """Return `drawn` with only throttled workloads. Wall clocks do not jump, because token buckets refill by them."""
+    """Return `drawn` with only throttled workloads, and without clock jumps, which would distort bucket refills."""
     faults = tuple(fault for fault in drawn.faults if fault is not Fault.CLOCK_JUMP)
     return replace(drawn, loads=(Load.THROTTLED, Load.FROZEN), faults=faults, adds_index=False)
 

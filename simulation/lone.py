@@ -53,8 +53,6 @@ class ListMachine:
 
 
 class ListInstaller:
-    """Stages a snapshot for a ListMachine."""
-
     def __init__(self, machine: ListMachine) -> None:
         self._machine = machine
         self._staged: list[bytes] = []
@@ -89,7 +87,6 @@ class Lone:
             self.replica.peer_connected(peer)
 
     def make_replica(self, machine: ListMachine | None = None, group_id: int = 1, self_id: str = "n1") -> RaftReplica:
-        """Open a replica from the current contents of the store."""
         machine = machine or self.machine
         return RaftReplica(
             ReplicaParts(
@@ -131,16 +128,13 @@ class Lone:
         self.replica.batch_written()
 
     def sync(self) -> None:
-        """Write and sync everything."""
         self.store.write_batch()
         covered = self.replica.journal.sync_starts()
         self.store.sync()
         self.replica.synced(covered)
 
     def receive(self, kind: Kind, term: int, sender: str = "n2", **fields: object) -> None:
-        """Deliver one message to the replica. A granted vote is for its current candidacy unless `candidacy` is
-        given.
-        """
+        """Deliver one message to the replica. For a granted vote, `candidacy` defaults to the current candidacy."""
         if kind is Kind.VOTE_GRANTED:
             fields.setdefault("candidacy", self.replica.election.candidacy)
         self.replica.receive(sender, Message(kind, term, **fields))  # type: ignore[arg-type]

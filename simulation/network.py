@@ -71,8 +71,6 @@ class Stream:
 
 
 class Network:
-    """All streams between the nodes of one cluster."""
-
     def __init__(self, world: World, checks: Checks, latency_s: float, resend_probability: float = 0.0) -> None:
         self._world = world
         self._checks = checks
@@ -118,7 +116,6 @@ class Network:
 
     # ------------------------------------------------------------------ connections
     def is_cut(self, source: str, target: str) -> bool:
-        """Whether traffic from `source` to `target` is blocked."""
         return self._cuts.get((source, target), 0) > 0
 
     def is_disturbed(self, source: str, target: str) -> bool:
@@ -193,9 +190,7 @@ class Network:
             self._break(stream, 0.0, 0.0)
 
     def _break(self, stream: Stream, dialler_delay: float, acceptor_delay: float) -> None:
-        """Break a stream. A random prefix of the messages in flight still arrives, and each end notices after its
-        delay.
-        """
+        """Break a stream. A random prefix of the messages in flight arrives, and each end notices after a delay."""
         if stream.is_broken:
             return
         stream.is_broken = True
@@ -330,14 +325,12 @@ class Network:
         self._lossy[source, target] = (self._world.now + seconds, probability)
 
     def heal(self, source: str, target: str) -> None:
-        """End all cuts from `source` to `target`."""
         pair = (source, target)
         if self._cuts.get(pair, 0):
             self._cuts[pair] = 1
             self._heal(pair)
 
     def heal_all(self) -> None:
-        """End all cuts, delays and packet loss."""
         self._healings += 1
         self._slow.clear()
         self._lossy.clear()

@@ -30,12 +30,12 @@ _FINISH_BOUND_S = 30.0
 _TIMERS_S = 30.0
 _FOUNDING_ZONES = sorted(set(ZONES.values()))
 _NEW_ZONE = "az-d"
-# Clock speeds on other hosts: far beyond the drift that leases allow, but close enough for heartbeats and reports.
+# Clock speeds on other hosts. They exceed the drift that leases allow, but heartbeats and reports still work.
 _OTHER_SPEEDS = (0.7, 1.5)
 
 
 class NodeChanges:
-    """Carries out the node changes of a seed. Each begins without waiting for the moves of the previous one."""
+    """Carries out a seed's node changes. A change begins without waiting for the previous change's moves."""
 
     def __init__(self, cluster: Cluster, operator: Operator, can_survive_loss: Callable[[], bool]) -> None:
         self.joins = self.drains = self.losses = 0
@@ -57,7 +57,7 @@ class NodeChanges:
         self._task = asyncio.get_running_loop().create_task(self._run(), name="node changes")
 
     def stop(self) -> None:
-        """Start no further change. The first change still runs if it has not started yet."""
+        """Start no further changes, except that the first change always runs."""
         self._is_stopped = True
 
     def finish(self, world: World) -> None:
@@ -172,7 +172,7 @@ class NodeChanges:
         self._reseed_routers()
 
     def _reseed_routers(self) -> None:
-        """Restart with --join each router whose saved nodes have all been replaced."""
+        """Restart a router with --join if all the nodes in its saved list have been replaced."""
         machines = self._cluster.machines
         for router in self._cluster.routers.values():
             known = {node.id for node in router.saved_nodes.nodes} or set(self._knobs.nodes)

@@ -57,7 +57,6 @@ def parse_outcome(line: bytes) -> SeedOutcome:
 
 
 def describe(outcome: SeedOutcome) -> str:
-    """Format the outcome as one human-readable line."""
     status = "VIOLATION" if outcome.violation else "ok" if outcome.is_good else "UNDECIDED"
     counts = ", ".join(f"{count} {name}" for name, count in outcome.counts.items())
     faults = " ".join(f"{name}={count}" for name, count in outcome.faults.items())

@@ -40,8 +40,6 @@ class Server:
 
 
 class _Inbox:
-    """The unread messages at one end of a stream."""
-
     def __init__(self, incarnation: Incarnation) -> None:
         self.incarnation = incarnation
         self.is_ended = False
@@ -99,7 +97,6 @@ class _Flow:
 
     @property
     def pair(self) -> tuple[str, str]:
-        """The names of the sender and the receiver."""
         return self.source.name, self.inbox.incarnation.name
 
 
@@ -138,8 +135,6 @@ class _Context:
 
 
 class _Requests:
-    """The request iterator that is passed to a stream handler."""
-
     def __init__(self, inbox: _Inbox, decode: Decode) -> None:
         self._inbox = inbox
         self._decode = decode
@@ -228,8 +223,6 @@ class _Channel:
 
 
 class Pipes:
-    """All simulated gRPC servers and connections of one cluster."""
-
     def __init__(self, world: World, network: Network, latency_s: float) -> None:
         self._world = world
         self._network = network
@@ -263,7 +256,6 @@ class Pipes:
 
     # ------------------------------------------------------------------ streams
     def is_cut(self, source: str, target: str) -> bool:
-        """Whether traffic from `source` to `target` is blocked."""
         return self._cuts.get((source, target), 0) > 0 or self._network.is_cut(source, target)
 
     def _latency(self, source: str, target: str) -> float:
@@ -417,7 +409,6 @@ class Pipes:
         self._slow[source, target] = (self._world.now + seconds, extra_s)
 
     def heal_all(self) -> None:
-        """End all cuts and delays."""
         self._slow.clear()
         for pair in [pair for pair, count in self._cuts.items() if count]:
             self._cuts[pair] = 1

@@ -62,7 +62,7 @@ class CatalogChecks:
 
 
 def pending_node_changes(catalog: catalog_pb2.Catalog, existing: Container[str]) -> str:
-    """Describe a node that has not reached its final state, or return "". `existing` holds the nodes with a machine."""
+    """Describe a node that is not in its final state, or return "". `existing` lists the nodes whose machines exist."""
     for node in catalog.nodes:
         state, held = nodes.state_name(catalog, node), nodes.held_by(catalog, node.id)
         if node.state == catalog_pb2.NODE_LEAVING:

@@ -51,7 +51,6 @@ class Worker:
         return self._process.poll() is not None
 
     def end(self) -> None:
-        """Kill the worker and wait for it to exit."""
         self._process.kill()
         self._process.wait(END_BOUND_S)
         self._input.close()
@@ -59,8 +58,6 @@ class Worker:
 
 
 class Pool:
-    """A context manager that owns the worker processes."""
-
     def __init__(self, processes: int, arguments: Sequence[str] = ()) -> None:
         """`arguments` are passed to each worker on its command line."""
         self._arguments = arguments

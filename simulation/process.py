@@ -159,7 +159,6 @@ class Process(Incarnation):
         self.loop.create_task(drain(), name="drain")
 
     def data_states(self) -> dict[int, PartitionState]:
-        """Return the applied state of each data partition that has a replica on this node."""
         partitions = self.host.replicas
         return {group_id: one.state for group_id, one in partitions.items() if group_id != CATALOG_PARTITION}
 
@@ -192,7 +191,7 @@ class Process(Incarnation):
     def _turn(self, callback: Callable[[], None]) -> None:
         turns_before = self.machine.metrics.turns
         callback()
-        # The host also schedules range reads this way. They can run while a snapshot's switch is still in the batch.
+        # Check only after real turns. Range reads also run here, possibly before a snapshot install is written.
         if self.is_alive and self.machine.metrics.turns != turns_before:
             self.machine.checks.turn_ended(self)
 
@@ -297,9 +296,7 @@ class Machine:
             started(process)
 
     def _claim(self, store: SimulatedStore, **nonce: int) -> SimulatedStore:
-        """Claim the store as node.process.wiring does before it opens any replica. This succeeds even on a full
-        disk.
-        """
+        """Claim the store for this node, as node.process.wiring does at startup. Succeeds even on a full disk."""
         is_new, is_full, store.is_full = identity_in(store) is None, store.is_full, False
         claim(store, node_id=self.node_id, cluster_id=CLUSTER_ID, partitions=dict(self.placement), **nonce)
         if self.node_id in self.founders:
@@ -349,11 +346,11 @@ class Machine:
         self.continue_with(self.replaced_store(), restart_after_s, is_replaced=True)
 
     def replaced_store(self) -> SimulatedStore:
-        """Return an empty store, marked as a node marks it when it starts with --rebuild."""
+        """Return an empty store with the rebuild marks that a start with --rebuild sets."""
         return self._claim(SimulatedStore(self.world), rebuild_nonce=self._randomness.getrandbits(64))
 
     def cut_store(self, moment: float) -> SimulatedStore:
-        """Return the store as it was at an earlier `moment`, marked as a node marks it when it finds writes missing."""
+        """Return the store as of an earlier `moment`, with the marks that a node sets when it detects lost writes."""
         return self._claim(self.store.as_of(moment), cut_nonce=self._randomness.getrandbits(64))
 
     def continue_with(self, store: SimulatedStore, restart_after_s: float | None, *, is_replaced: bool) -> None:
@@ -390,7 +387,6 @@ class Machine:
 
 
 def newest_catalog(machines: Iterable[Machine]) -> catalog_pb2.Catalog | None:
-    """Return the newest catalog that any running node has."""
     catalogs = [machine.process.host.catalog for machine in machines if machine.process is not None]
     return max(filter(None, catalogs), key=lambda catalog: catalog.version, default=None)
 

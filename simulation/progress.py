@@ -18,14 +18,10 @@ class ProgressDisplay(Protocol):
         """Print text that stays visible, above the bar if there is one."""
         ...
 
-    def advance(self, seeds: int, violations: int, elapsed_s: float) -> None:
-        """Report the totals so far."""
-        ...
+    def advance(self, seeds: int, violations: int, elapsed_s: float) -> None: ...
 
 
 class Bar:
-    """A progress bar for a terminal."""
-
     def __init__(self, console: Console, seeds: int, seconds: float | None) -> None:
         self._progress = Progress(
             TextColumn("{task.description}"),
@@ -57,8 +53,6 @@ class Bar:
 
 
 class Lines:
-    """Periodic progress lines for a file or a pipe."""
-
     def __init__(self, write: Callable[[str], None]) -> None:
         self._write = write
         self._next_s = PLAIN_INTERVAL_S

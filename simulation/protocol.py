@@ -37,7 +37,7 @@ _LONG_PAUSE_S = 70.0
 
 
 def _hash(founder: int, letter: str = "") -> bytes:
-    """Return the hash of key x or y of an initial partition, or of the start of its range if `letter` is empty.
+    """Return the hash of the key `letter` ("x" or "y") in an initial partition, or by default the start of its range.
 
     The partition splits between x and y. Transaction ids sort after all these hashes.
     """
@@ -61,8 +61,6 @@ def _elements(record: bytes) -> list[str]:
 
 
 class _SingleOperation(Pending):
-    """A read or write of a single item."""
-
     __slots__ = ("ended",)
 
     ended: Callable[[data_pb2.Result | Failure], None]
@@ -392,7 +390,7 @@ class Run:
 
 
 class BusyRun(Run):
-    """A run without faults, with many requests for one item that a split moves and one that stays.
+    """A run without faults and with two hot items. A split moves one item and leaves the other in the parent.
 
     Transactional reads are slowed down so that they span splits.
     """

@@ -38,7 +38,7 @@ from wire.partition_messages import PartitionMessage
 WALL_OFFSETS_MS = (0, 0, 0, 15, -2000, 60_000)
 OPERATION_S = 3.0
 _FIRST_WALL_MS = 1_700_000_000_000
-# Statuses that complete an operation. With any other, it was not evaluated or its outcome is unknown.
+# Statuses that complete an operation. Any other status means that it was not evaluated or has an unknown outcome.
 _FINAL = frozenset(
     (
         data_pb2.OK,
@@ -176,7 +176,6 @@ class Partition:
         self.replica.batch_written(now)
 
     def commit(self, count: int) -> None:
-        """Commit and apply up to `count` entries."""
         for _ in range(min(count, len(self.entries))):
             index, payload, ended = self.entries.popleft()
             ended(ProposalOutcome.COMMITTED, self._apply(index, payload))
@@ -193,7 +192,7 @@ class Partition:
             confirmed(self.applied_index)
 
     def elect(self) -> None:
-        """Replace the leader. A random prefix of the entries in flight commits, and all are reported as unknown."""
+        """Replace the leader. All entries in flight are reported as unknown, and a random prefix of them commits."""
         entries, self.entries = self.entries, deque()
         barriers, self.barriers = self.barriers, []
         self.is_leader = self.is_ready_leader = False

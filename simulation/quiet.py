@@ -60,7 +60,6 @@ class FakeRouter:
 
     @property
     def statuses(self) -> dict[int, int]:
-        """The status of each result, by operation id."""
         return {result.id: result.status for result in self.results}
 
     def result(self, number: int) -> data_pb2.Result:
@@ -132,7 +131,6 @@ class QuietCluster:
         return next(process for process in self._running() if not process.host.group(group_id).is_leader)
 
     def publish(self, catalog: catalog_pb2.Catalog) -> None:
-        """Give every running node a newer catalog."""
         self.catalog = catalog
         for process in self._running():
             process.host.take_remote_catalog(catalog)

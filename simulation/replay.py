@@ -12,7 +12,7 @@ from wire import data_pb2, log_pb2
 
 
 class Write(NamedTuple):
-    """A write of one item. An empty `record` is a delete. A multi-partition transaction's write has its commit time."""
+    """A write of one item. An empty `record` is a delete. For a transaction, `time_ms` is the commit time."""
 
     time_ms: int
     key: bytes
@@ -30,7 +30,7 @@ class LogReplay:
         entry = log_pb2.LogEntry.FromString(payload)
         for mutation in entry.mutations:
             if mutation.is_verdict:
-                continue  # a refused write repeats the item, and would look like a late duplicate of an earlier write
+                continue  # a refused write logs the unchanged item, which would look like a late duplicate write
             if mutation.table_id:
                 self._write(mutation, entry.hybrid_time)
             elif mutation.vote.answer.vote == data_pb2.VOTE_APPLIED:

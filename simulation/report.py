@@ -54,7 +54,6 @@ class Report:
     trace: Trace | None = None
 
     def add_cluster(self, cluster: Cluster, faults: Faults, workers: Workers | None = None) -> None:
-        """Add the counters of one cluster to the report."""
         self.answered += cluster.clients.answered
         self.refused += cluster.clients.refused
         self.unknown += cluster.clients.unknown

@@ -91,8 +91,6 @@ class _Tasks(TaskOwner):
 
 
 class RouterProcess(Incarnation):
-    """One incarnation of a router."""
-
     is_worker = False
 
     def __init__(self, machine: RouterMachine, number: int | str) -> None:
@@ -135,9 +133,7 @@ class RouterProcess(Incarnation):
             tasks.start("encryption", apply_settings(self.core.cluster))
 
     async def _serve_region_call(self, method: Callable[[RegionCall], Awaitable[bytes]], call: RegionCall) -> bytes:
-        """Run a call from another region, and fail the run if it crashes. The caller would just retry, hiding the
-        bug.
-        """
+        """Run a call from another region. A crash fails the run, because the caller's retry would hide the bug."""
         try:
             return await method(call)
         except DynamoError:

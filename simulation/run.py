@@ -57,8 +57,6 @@ def knobs_of(world: World, only: str = "", splits: bool | None = None) -> Knobs:
 
 
 class Run:
-    """A run with a single cluster and its routers."""
-
     def __init__(self, seed: int, trace: Trace | None = None, *, only: str = "", splits: bool | None = None) -> None:
         self.world = World(seed, trace)
         self.knobs = knobs_of(self.world, only, splits)

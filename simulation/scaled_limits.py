@@ -29,7 +29,7 @@ def seed_limits(knobs: Knobs) -> Iterator[None]:
     transactions. They also slow the routers' timer to the seed's pace.
     """
     wanted: dict[tuple[ModuleType, str], object] = {
-        # Marking a thousand groups that no seed has would take a fifth of a core run's time.
+        # Marking all thousand possible groups for rebuilding would take a fifth of a core run's time.
         (identity, "_ALL_GROUPS"): (*range(48), PARTITIONS_MAX),
         (splits, "FORGOTTEN_SPLITS_MAX"): 4,
         (requests, "WINDOW_MS"): knobs.request_memory_ms,

@@ -45,9 +45,7 @@ class _MemoryFiles:
 
 
 class _CountedUpkeep(EncryptionUpkeep):
-    """Counts the steps that continue a rewrite. The first step is exempt from space checks, as it truncates the
-    logs.
-    """
+    """Counts the steps of a rewrite, except the first, which truncates the logs and skips the space check."""
 
     def __init__(self, process: Process, tasks: TaskOwner) -> None:
         super().__init__(process.host, process.store, _MemoryFiles(process.machine.store), _run_inline, tasks)

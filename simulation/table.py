@@ -58,7 +58,6 @@ ADDED_INDEX = catalog_pb2.Index(
 
 @lru_cache
 def ring_over(groups: tuple[int, ...]) -> PartitionRing:
-    """Return the initial hash ring of a cluster with these partitions."""
     return PartitionRing(initial_boundaries(len(groups)), groups)
 
 
@@ -92,7 +91,6 @@ def simulated_catalog(version: int = 1, index_delay_ms: int = 0) -> catalog_pb2.
 
 
 def begin_entry(index: catalog_pb2.Index, *, backfill: bool = False) -> log_pb2.LogEntry:
-    """Return the log entry that makes a partition start maintaining `index`."""
     begin = log_pb2.BeginIndex(
         table_id=TABLE_ID, index=index, backfill=backfill, partition_key=_GROUP_KEY, sort_key=_ITEM_KEY
     )

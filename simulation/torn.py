@@ -12,8 +12,7 @@ from simulation.router import RouterMachine
 from simulation.transactions import TransactionChecks, leaders_of
 from simulation.world import World
 
-# Upper bounds on the delay from applying a vote to the first crash: before the response, after it, or during the
-# commits.
+# Delay limits from a vote to the first crash, which then hits before the response, after it, or during the commits.
 _STRIKE_AFTER_S = (0.0, 0.0005, 0.01)
 # The interval and the maximum number of polls for a successor.
 _POLL_S = 0.02
@@ -72,7 +71,7 @@ class TornTransactions:
             self._strike_successor(transaction_id, deaths - 1, _POLLS_MAX)
 
     def _strike_successor(self, transaction_id: bytes, deaths: int, polls: int) -> None:
-        """Strike again once all the transaction's partitions have leaders, while those are finishing it."""
+        """Strike again after all the transaction's partitions have leaders, but before the transaction is finished."""
 
         def poll() -> None:
             transaction = self._checks.open.get(transaction_id)

@@ -34,7 +34,7 @@ class _Transaction:
     def __init__(self) -> None:
         # Empty until the first yes vote.
         self.partitions: tuple[int, ...] = ()
-        # Partition -> the time of its yes vote (0 for no), and partition -> the commit time (0 if aborted).
+        # By partition: the time of its yes vote (0 for no), and its commit time (0 if aborted).
         self.votes: dict[int, int] = {}
         self.ends: dict[int, int] = {}
         # How long the transaction has been open while it could have been finished, and its leaders during that time.
@@ -199,7 +199,6 @@ def _commits_promptly(leader: Process, group_id: int, network: Network, backlog_
 
 
 def _can_communicate(processes: list[Process], network: Network) -> bool:
-    """Whether none of the processes is paused and all are connected to each other."""
     names = {process.node_id for process in processes}
     return not any(process.is_paused for process in processes) and all(
         network.is_connected(one, other) and not network.is_cut(one, other)

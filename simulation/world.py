@@ -36,7 +36,7 @@ class World:
         self.trace = trace
         self._queue: list[tuple[float, int, Action]] = []
         self._count = 0
-        # The time of every event, for the digest. Any difference between two runs soon shifts one of them.
+        # The time of every event, for the digest. Any difference between two runs soon shifts an event's time.
         self._times = array("d")
         self._digest = hashlib.blake2b(digest_size=16)
         # Called with the bytes of messages and responses.
@@ -44,7 +44,6 @@ class World:
 
     @property
     def events(self) -> int:
-        """The number of events handled so far."""
         return len(self._times)
 
     def random_stream(self, name: str) -> random.Random:
@@ -102,7 +101,6 @@ class World:
 
     @property
     def digest(self) -> str:
-        """The hexadecimal digest of everything that has happened so far."""
         digest = self._digest.copy()
         digest.update(self._times.tobytes())
         return digest.hexdigest()

@@ -65,13 +65,13 @@ def draw_core_knobs(rng: random.Random, splits: bool | None) -> Knobs:
 
 
 def _with_partial_loss(knobs: Knobs) -> Knobs:
-    """Lose one machine and at most one disk in a large cluster, so that some groups stop and the others must heal."""
+    """Lose one of five machines and at most one disk, so that some groups stop and the others must heal."""
     faults = (*(fault for fault in knobs.faults if fault not in _DISK_FAULTS), *[Fault.LOST_MACHINE] * 3)
     return replace(knobs, machines=5, partitions=3, may_lose=True, faults=faults, fault_interval_s=0.8)
 
 
 def _with_encryption(knobs: Knobs) -> Knobs:
-    """Encrypt the table while space is low. No machine is lost, which would block encryption until its removal."""
+    """Encrypt the table while space is low. Lose no machine, because a lost node blocks encryption until removed."""
     faults = (*(fault for fault in knobs.faults if fault is not Fault.LOST_MACHINE), *[Fault.LOW_SPACE] * 2)
     return replace(knobs, encryption=Encryption.ALL_LATER, faults=faults)
 

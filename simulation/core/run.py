@@ -116,7 +116,7 @@ class CoreRun:
         return stopped
 
     def _retry_until_served(self, bound_s: float, action: Action, when: str) -> None:
-        """Retry `action` on each key until it succeeds, skipping the keys of stopped partitions and their relatives."""
+        """Retry `action` on each key until it succeeds, except for keys in the split family of a stopped group."""
         excused = self._excused_founders()
         keys = [key for key in KEYS if self.clients.founder_of(key) not in excused]
         self.world.wait_until_resolved(
@@ -130,7 +130,10 @@ class CoreRun:
         return f"no {action.value} of {', '.join(failing)} succeeds {when}" if failing else ""
 
     def _excused_founders(self) -> set[int]:
-        """Return the roots of the stopped groups, which block their parent's moves and their children's creation."""
+        """Return the initial partitions from which the stopped groups descend.
+
+        A stopped group blocks its parent's moves and its children's creation, so the whole family is exempt.
+        """
         return {self.cluster.checks.ranges.founder_of(group_id) for group_id in self._stopped}
 
     def _pending_work(self) -> str:

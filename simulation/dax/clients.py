@@ -1,4 +1,4 @@
-"""The requests of a DAX run. They start and end inside the cache nodes, where the checks can be strictest."""
+"""The clients of a DAX run. Requests start and end inside the cache nodes, which allows the strictest checks."""
 
 from __future__ import annotations
 

@@ -47,7 +47,7 @@ class History:
         self._acknowledged: defaultdict[str, list[Write]] = defaultdict(list)
         self._by_value: dict[str, Write] = {}
         self._failed: list[Write] = []
-        # By key: the last version that the caches had to account for, whether or not it was acknowledged.
+        # By key: the last version, acknowledged or not, that the caches must reflect.
         self._expected: dict[str, int] = {}
         # Each read with its value, and the number of versions of its key when it ended.
         self._reads: list[tuple[Read, str, int]] = []
@@ -75,11 +75,11 @@ class History:
         self._reads.append((read, value, len(self._versions[read.key])))
 
     def outsider_took_over(self, wait_s: float) -> None:
-        """Record a takeover by a non-member, which does not know the writes in flight and waits `wait_s` to cache."""
+        """Record a takeover by a non-member. It cannot see the writes in flight, so it caches only after `wait_s`."""
         self._takeovers.append((self._world.now, self._world.now + wait_s / (1 + DRIFT_MAX)))
 
     def applied(self, key: str, value: str) -> bool:
-        """Record a new version in the table. Return whether the caches had to account for it.
+        """Record a new version in the table. Return whether the caches must reflect this version.
 
         An unacknowledged write that takes effect after the caches have stopped waiting for it counts as bypassing DAX.
         """
@@ -120,7 +120,7 @@ class History:
         self._reads.clear()
 
     def _version_of(self, write: Write) -> int:
-        """Return the version that `write` created. All deletes look alike, so assume the earliest possible one."""
+        """Return the version that `write` created. Deletes look alike, so use the earliest version that matches."""
         try:
             return self._versions[write.key].index(write.value, write.version)
         except ValueError:

@@ -72,8 +72,6 @@ class _WatchedTables:
 
 
 class CacheProcess:
-    """One incarnation of a cache node, from its start to its exit."""
-
     def __init__(self, cluster: CacheCluster, node_id: str) -> None:
         self.node_id = node_id
         self.host = host = cluster.database.start_process(node_id)

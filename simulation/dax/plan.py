@@ -58,7 +58,7 @@ class DaxPlan:
     link_latency_s: float
     database_latency_s: float
     clock_drift: float
-    # Overrides for dax.cache.doubts. With the real values, one unknown outcome would end a key's caching for the run.
+    # Overrides for dax.cache.doubts. By default, one unknown outcome would keep a key uncached for the whole run.
     doubt_s: float
     doubted_keys_max: int
     faults: tuple[DaxFault, ...]

@@ -15,7 +15,7 @@ from simulation.process import Machine
 
 
 def empty_founders(cluster: Cluster, rng: random.Random, seconds: float) -> None:
-    """Restart two founding nodes on empty directories, provided that all nodes have stored their real ones."""
+    """Restart two founding nodes on empty directories, if every node has stored the ids of their real directories."""
     machines = cluster.machines
     founders = [machines[node_id] for node_id in cluster.knobs.nodes if node_id in machines]
     victims = rng.sample(founders, min(2, len(founders)))

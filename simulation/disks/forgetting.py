@@ -14,7 +14,7 @@ from simulation.disks.recoverable import Disks, can_recover, groups_on, membersh
 from simulation.disks.store import SimulatedStore
 from simulation.process import Machine
 
-# The maximum rollback of a disk, scaled by `Knobs.pace`. If a value would lose too much, the next one is tried.
+# Rollback limits in seconds, scaled by `Knobs.pace`. If a limit would lose too much data, the next one is tried.
 _FORGOTTEN_S = (2.0, 0.5, 0.05, 0.0)
 _LOST_DISK_PROBABILITY = 0.4
 _RESTART_S = (0.01, 0.5)
@@ -50,7 +50,10 @@ class ForgetfulDisks:
             return
 
     def _draw_lost(self) -> Machine:
-        """Choose a disk to lose, preferring a node with a moved replica, which is not listed in its settings."""
+        """Choose the machine that loses its disk, preferring machines that received a replica through a move.
+
+        Such a replica is not listed in the node's settings.
+        """
         cluster = self._cluster
         voters = {
             (voter, group_id) for group_id, one in cluster.checks.majorities.newest.items() for voter in one.voters

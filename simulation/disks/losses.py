@@ -51,14 +51,14 @@ class LostDisks:
             machine.lose_disk()
 
     def lose_machine(self, machine: Machine) -> None:
-        """Remove a machine permanently if its zone has another. If data loss is allowed, usually destroy a disk too."""
+        """Retire a machine unless it is the last in its zone. If data loss is allowed, usually wipe a disk too."""
         zone = [one for one in self._machines.values() if one.az == machine.az]
         # If two machines are lost at once, the cluster assumes an outage and replaces neither.
         if len(zone) > 1 and len(self._machines) == len(machine.founders) and self._may_lose_disk:
             machine.retire()
             if self._may_lose and self._randomness.random() < 0.8:
-                # Use another zone, or no group is on both. Losing a zone's only machine stops them all, so do it
-                # rarely.
+                # Only a disk in another zone can share a group with this machine. Prefer larger zones, because losing a
+                # zone's only disk stops all of those groups.
                 zones = [one.az for one in self._machines.values()]
                 others = [one for one in self._machines.values() if one.az != machine.az]
                 self._randomness.choices(others, [zones.count(one.az) for one in others])[0].lose_disk()

@@ -20,7 +20,7 @@ def groups_on(disks: Disks) -> list[int]:
 
 
 def can_recover(disks: Disks, group_id: int, membership: Membership) -> bool:
-    """Whether a majority is intact, or else all voters are present and a majority has a log."""
+    """Whether a majority of the voters is intact, or else all voters are present and a majority still has a log."""
     conditions = [disks[voter].condition(group_id) for voter in membership.voters if voter in disks]
     if conditions.count(LogCondition.INTACT) >= membership.majority:
         return True
@@ -47,10 +47,10 @@ def misses_a_move(disks: Disks, group_id: int) -> bool:
 
 
 def has_voter_before_split(disks: Disks, child: int, parents: Mapping[int, int]) -> bool:
-    """Whether a voter of `child` has no replica of it, but has a replica of an ancestor.
+    """Whether a voter of `child` has a replica of an ancestor, but none of `child` itself.
 
-    Such a voter expects to get the child's rows from the ancestor. If it has been removed from that ancestor, it can
-    learn this only from the catalog. A child that needs this voter may therefore be blocked while the catalog is
+    Such a voter expects to get the child's rows from the ancestor. If the voter has been removed from that ancestor,
+    only the catalog can report the removal. A child that needs this voter may therefore be blocked while the catalog is
     unavailable.
     """
     ancestors = [parents[child]]

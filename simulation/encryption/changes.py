@@ -120,7 +120,7 @@ class KeyChanges:
                     await self._update(table, _MANAGED_KEY)
 
     async def _remove_lost_nodes(self) -> None:
-        """Remove lost nodes. A table is not reported as encrypted while a member with an unpurged disk could return."""
+        """Remove lost nodes, which block encryption because they could return with plaintext on their disks."""
         machines = self._cluster.machines
         for node in (self._cluster.newest_catalog() or pb.Catalog()).nodes:
             if node.lost and node.id not in machines and node.state != pb.NODE_LEAVING:

@@ -72,7 +72,7 @@ class PlaintextChecks:
         self._owners: dict[int, int] = {}
         self.is_all_encrypted = False
         self._has_root_key = False
-        # Log entries written before the cluster had a root key. Cleared when a purge starts, which must remove them.
+        # Log entries from before the cluster had a root key. A purge must remove them, so its start clears this set.
         self._early_entries: set[bytes] = set()
         # The number of writes and stored rows that had to be encrypted.
         self.checked = 0

@@ -115,7 +115,7 @@ def _losses(view: ClusterSnapshot) -> Samples:
 
 
 def _heals(view: ClusterSnapshot) -> Samples:
-    """Sample the replicas on lost or draining nodes. Each waits for a move, possibly queued behind other moves."""
+    """Sample the replicas that must leave lost or draining nodes. Their moves may be queued behind other moves."""
     nodes = {node.id: node for node in view.catalog.nodes}
     for old in (node.id for node in nodes.values() if not is_serving(node)):
         for one in (one for one in view.partitions if old in one.replicas and not one.target_replicas):

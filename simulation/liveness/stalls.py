@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 RESTARTS_MAX = 5
-# One step is tolerated, because the first step after an earlier rewrite's leftovers are deleted is counted too.
+# One step is tolerated, because the first step of a rewrite is counted if it follows an earlier rewrite's cleanup.
 STEPS_WITHOUT_SPACE_MAX = 1
 
 

@@ -59,7 +59,7 @@ class ClusterSnapshot:
         return [job for item in items if item["kind"]["S"] in workers.job_kinds and (job := _job(item)).is_active]
 
     def relatives(self, group_id: int) -> list[int]:
-        """Return all partitions that descend from the same initial one. After a split, they may block each other."""
+        """Return all partitions that descend from the same initial partition. They may block each other."""
         ranges = self.cluster.checks.ranges
         founder = ranges.founder_of(group_id)
         return [one for one in (*self.cluster.placement, *ranges.children) if ranges.founder_of(one) == founder]
@@ -100,7 +100,6 @@ class ClusterSnapshot:
         return self.can_serve and are_running and not any(self.cluster.pipes.is_cut(*pair) for pair in pairs)
 
     def rebuilding(self, group_id: int) -> Iterator[Process]:
-        """Yield the processes whose replica of the group is being rebuilt."""
         for process in self.running.values():
             if group_id in process.host.replicas and process.host.group(group_id).journal.is_rebuilding:
                 yield process

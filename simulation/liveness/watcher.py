@@ -27,7 +27,7 @@ class ProgressWatcher:
     def __init__(self, cluster: Cluster) -> None:
         self.workers: Workers | None = None
         self.are_regions_healthy: Callable[[], bool] = lambda: False
-        # Cached from the latest sample for other regions, because a snapshot is valid only when it is taken.
+        # Other regions read this value from the latest sample, because a ClusterSnapshot goes stale immediately.
         self.can_run_workers = False
         self._view: ClusterSnapshot | None = None
         self._cluster = cluster

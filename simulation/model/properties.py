@@ -39,7 +39,7 @@ def _has_lost_entry(group: Group) -> bool:
 
 
 def _too_few_rows(state: State) -> str | None:
-    """Check that a majority has the child's rows, in the child or an unsplit parent. Failed disks still count."""
+    """Check that a majority has the child's rows, in the child or an unsplit parent. Failed disks count as copies."""
     committed = state.groups[PARENT].committed
     entry = committed and committed.split_entry
     if entry is None:
@@ -89,7 +89,7 @@ def _disk(parent: Replica, child: Replica, known: Membership) -> Disk:
 def is_recoverable(state: State) -> bool:
     """Whether docs/decisions/0012 guarantees that all groups recover from `state`."""
     known = known_membership(state.catalog)
-    # An empty log never adopts the catalog's voters, so a moved partition is blocked if none of them has an entry.
+    # An empty log never adopts the catalog's voters, so a moved partition is blocked if no such voter has an entry.
     if known.index > 1 and all((state.replica(PARENT, node).log or EMPTY).before is None for node in known.voters):
         return False
     disks: Any = {node: _disk(state.replica(PARENT, node), state.replica(CHILD, node), known) for node in NODES}

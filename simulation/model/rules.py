@@ -157,7 +157,7 @@ def next_step(
 
 @cache
 def child_after_split(node: str, parent: Replica, child: Replica, entry: Log, snapshot: Log | None) -> Replica:
-    """Return the node's child replica after its parent applies the Split `entry`, or installs a `snapshot` with it."""
+    """Return the node's child replica after the parent applies the Split `entry`, directly or through `snapshot`."""
     assert parent.log is not None
     disk, split = Disk([(PARENT, parent), (CHILD, child)], Membership()), _split_record(entry)
     journal = disk.logs[_PARENT_ID]

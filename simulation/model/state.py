@@ -68,7 +68,7 @@ class Replica(NamedTuple):
     log: Log | None = None  # None: the node has no replica of the group
     term: int = 0
     mark: LogCondition = INTACT
-    former: Log | None = None  # the log that the node has deleted; its last position is the replica's floor
+    former: Log | None = None  # the log of a deleted replica; its last position is stored as the floor
     has_split: bool = False  # whether the replica has applied the Split entry
     leads: bool = False
     commit: Log | None = None  # only on a leader that has committed an entry in its term

@@ -60,7 +60,10 @@ class GroupSteps:
             yield from (Step(text, state.spend("leader_changes"), True) for text, state, _ in self._elections())
 
     def catch_up(self) -> list[Step]:
-        """Return the steps of the first follower that lags behind the only leader, unless it still awaits a split."""
+        """Return the replication steps for the first lagging follower, provided that there is exactly one leader.
+
+        Followers that may still apply a split are skipped.
+        """
         leaders = [(node, replica) for node, replica in self.replicas.items() if replica.leads]
         for node, leader in leaders if len(leaders) == 1 else ():
             assert leader.log is not None
@@ -231,7 +234,7 @@ class GroupSteps:
         return self._apply(state.with_replica(self.group, node, leader._replace(commit=commit)), node, commit)
 
     def _apply(self, state: State, node: str, log: Log) -> State:
-        """Apply `log`, in which only the Split entry has an effect. The parent's leader also leads an intact child."""
+        """Apply `log`, in which only a Split has an effect. The parent's leader may become the child's leader."""
         parent, child, entry = state.replica(PARENT, node), state.replica(CHILD, node), log.split_entry
         if entry is None or parent.has_split:
             return state

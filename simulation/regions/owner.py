@@ -75,7 +75,7 @@ class TableOwner:
                 await self._remove(self._rng.choice(list(self.replicas)))
             if len(self.replicas) > 1 and self._rng.random() < 0.7:
                 await asyncio.sleep(min(self._rng.uniform(0.0, pause_s_max), until_s - self._world.now))
-        # This comes last: a later loss of the only replica that received the writes would excuse their loss.
+        # Do this last. If the only replica that received the writes were lost later, the checks would accept that.
         if ends_healing:
             for region in [one for one in self._regions if one not in self.replicas]:
                 await self._add(region)
@@ -129,7 +129,7 @@ class TableOwner:
         remover = self._rng.choice([one for one in self.replicas if one != region])
         how = self._rng.choice(("down", "severed", "up") if self._plan.has_short_leave_wait else ("up", "DeleteTable"))
         if self._plan.has_short_leave_wait:
-            # Wait first, because a new replica that is known only to the abandoned one would be lost with it.
+            # Wait first. A new replica that is known only to the abandoned replica would be lost as well.
             await self._all_active()
         self._begin(f"removes the replica in {region} ({how}), and watches from {remover}")
         await self._wait(remover, remover, "ACTIVE")
@@ -176,7 +176,10 @@ class TableOwner:
             await self._send(remover, "UpdateTable", ReplicaUpdates=[{"Delete": {"RegionName": region}}])
 
     async def _lose(self, remover: str, region: str, *, is_down: bool) -> None:
-        """Remove an unreachable replica, which returns after it is abandoned, maybe before the third region knows."""
+        """Remove an unreachable replica, and reconnect it once `remover` has abandoned it.
+
+        The third region may not have learned of the removal by then.
+        """
         self._links.severed.add(region)
         if is_down:
             self._regions[region].power_off()

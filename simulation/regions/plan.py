@@ -54,7 +54,7 @@ def draw_plan(rng: random.Random) -> RegionsPlan:
     has_short_leave_wait, has_short_horizon = rng.random() < 0.5, rng.random() < 0.8
     shared = RegionSettings(
         token="known-to-all-regions",
-        # Clocks jump by hours. With the default limit, such writes would be held back for longer than a run lasts.
+        # Clocks jump by hours. The default limit would hold back writes from a fast clock until after the run.
         clock_ahead_max_ms=DAY_MS,
         horizon_interval_ms=rng.choice((1000, 4000)) if has_short_horizon else DAY_MS,
         leave_wait_ms=int(SHORT_LEAVE_WAIT_S * 1000) if has_short_leave_wait else DAY_MS,
@@ -79,7 +79,6 @@ def with_loads_at_home(plan: RegionsPlan, seed: int) -> RegionsPlan:
 
 
 def other_regions(own: str, names: Sequence[str]) -> tuple[OtherRegion, ...]:
-    """Return the value of the setting `regions.others` for the region `own`."""
     return tuple(
         OtherRegion(name=other, routers=tuple(f"{other}:{port}" for port in GRPC_PORTS.values()))
         for other in names
@@ -93,7 +92,7 @@ def _draw_region(rng: random.Random, name: str, partitions: int, shared: RegionS
         drawn,
         loads=(),
         partitions=partitions,
-        # Faults are rare, because a write needs two clusters and a lease at once, and a horizon needs all clusters.
+        # Keep faults rare: a write needs two healthy clusters and a lease, and the horizon needs all clusters.
         fault_interval_s=rng.choice((8.0, 20.0, 60.0)),
         faults_end_s=FAULTS_S,
         request_rate=rng.choice((1.5, 4.0)),

@@ -91,7 +91,7 @@ class RegionsRun:
             region.faults.finish(self.world)
 
     def _run_without(self, lost: Region) -> None:
-        """Check that two regions can serve a strong table while `lost` is down. Sometimes remove all but one, too."""
+        """Check that two regions serve a strong table while `lost` is down. Sometimes also shrink it to one replica."""
         lost.power_off()
         left = [writers for writers in self.owner.replicas.values() if writers.region is not lost]
         self._finish(f"continue without {lost.name}", [self._begin(one.region, one.write_and_read()) for one in left])

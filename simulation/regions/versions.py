@@ -104,7 +104,7 @@ class Versions:
         return [write for outbox in self._outboxes[member_id].values() for write in outbox.writes]
 
     def wrong_winners(self, region: Region) -> Iterator[str]:
-        """Describe each item whose value is not that of its highest version.
+        """Describe each item whose value differs from the write with the highest version.
 
         A removed member's higher version is accepted but not required, because it may never have been shipped.
         """
@@ -123,7 +123,10 @@ class Versions:
                 yield f"{name_of(key)} is {from_item(record)} in {region.name}, and {largest}"
 
     def wrong_version_counts(self, writers: Writers, all_writers: Iterable[Writers]) -> Iterator[str]:
-        """Describe each write with a wrong version count: one if acknowledged (even a no-op), and none if failed."""
+        """Describe each write with a wrong number of versions.
+
+        An acknowledged write must have exactly one version, even if it changed nothing. A failed write must have none.
+        """
         member_id = writers.region.table().global_table.own_id
         opened_s = max(outbox.opened_s for outbox in self._outboxes[member_id].values())
         calls = [call for call in writers.calls if call.action is not Action.READ and not call.failed]

@@ -75,7 +75,10 @@ class Leases:
             )
 
     def _free_at(self, voter: str, leader: RaftReplica) -> float:
-        """Return when a voter may help to replace the leader. A stopped voter waits for a timeout after it starts."""
+        """Return the earliest time at which a voter may vote against the leader.
+
+        Returns infinity for a stopped voter, because it waits for an election timeout after it restarts.
+        """
         host = self._hosts.get(voter)
         group = host.replicas.groups.get(leader.group_id) if host is not None else None
         if host is None or group is None or group.journal.is_rebuilding:

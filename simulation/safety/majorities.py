@@ -1,4 +1,4 @@
-"""Checks that a majority has every committed entry: synced to disk at the commit, and in its replicas ever after.
+"""Checks that every committed entry is synced on a majority when it commits, and stays on a majority afterwards.
 
 Until a child has committed an entry, its initial rows count as that entry. A disk that was lost or rolled back counts
 as still holding its data. simulation.checks calls these methods, which raise Violation.
@@ -57,7 +57,7 @@ class Majorities:
             self._begin(split.child, commit, parent)
             copies = self._synced_on(parent, commit.position, commit.voters)
             # The winner of a recovery also applies entries that were never committed. The other voters have never had
-            # such a child, and start it from their older state (docs/decisions/0042).
+            # the child of such a Split, and create it from their older state (docs/decisions/0042).
             if 2 * len(copies) <= len(commit.voters):
                 commit.excused.update(set(commit.voters).difference(copies))
 
@@ -83,7 +83,7 @@ class Majorities:
         )
 
     def _check_children(self, parent: RaftReplica) -> None:
-        """Check that a parent keeps its members until its child has committed an entry (docs/decisions/0042)."""
+        """Check that a parent's membership does not change until its child has committed an entry (decision 0042)."""
         members = set(parent.journal.membership_at(parent.commit_index).members)
         for child, commit in self.newest.items():
             if commit.parent == parent.group_id and members != set(commit.voters):
@@ -131,7 +131,7 @@ class Majorities:
         self._ends = {key: end for key, end in self._ends.items() if key[0] != node_id}
 
     def recovered(self, node_id: str, group: RaftReplica, *, may_lose: bool) -> bool:
-        """Check that a recovery's winner lacks only entries that no voter has. Return whether it has all commits."""
+        """Check that no voter has committed entries that a recovery's winner lacks. Return whether none were lost."""
         group_id = group.group_id
         commit, end = self.newest.pop(group_id, None), self._ends.get((node_id, group_id), _NOTHING)
         if commit is not None and end < commit.position:

@@ -33,7 +33,7 @@ class HeldReports:
 
 
 class LateTableDaemon(TableDaemon):
-    """The real TableDaemon, delayed in the one method that receives both its own node's reports and those of others."""
+    """The real TableDaemon, except that it sees the splits in node reports, including its own, only after a delay."""
 
     held_reports: HeldReports
 

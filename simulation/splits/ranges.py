@@ -37,7 +37,7 @@ class RangeChecks:
         # By group and source: the sequence number of the last index change applied, now and when the child was created.
         self._fed: defaultdict[int, dict[int, int]] = defaultdict(dict)
         self._fed_at_birth: dict[int, dict[int, int]] = {}
-        # By node: the children that it has ever held, and those that it has not reopened since it lost its disk.
+        # By node: the children that it has ever held, and the children that it has not reopened since a disk loss.
         self._held: defaultdict[str, set[int]] = defaultdict(set)
         self._lost: defaultdict[str, set[int]] = defaultdict(set)
 
@@ -70,7 +70,7 @@ class RangeChecks:
         self._world.trace_event(f"partition {parent} splits and creates partition {split.child}")
 
     def leads(self, node_id: str, replica: Replica) -> None:
-        """Check that a child's leader does not overlap its parent's newest leader, and resumes its index feeds."""
+        """Check that a child's leader shares no hashes with its parent's leader, and reapplies no index changes."""
         group_id, term = replica.group.group_id, replica.group.term
         if group_id not in self._leaders or self._leaders[group_id][0] < term:
             self._leaders[group_id] = term, node_id, replica

@@ -45,7 +45,7 @@ class Splitter:
             self._task = self._cluster.clients.loop.create_task(self._run(), name="splits")
 
     def stop(self) -> None:
-        """Plan no further split, unless there has been none yet."""
+        """Plan no further splits, except that the first split is always planned."""
         self._is_stopped = True
         self._cluster.held_reports.stop()
 

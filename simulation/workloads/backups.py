@@ -53,7 +53,7 @@ class Backups(Transfers):
         self._table = catalog_pb2.Table()
         # The restore time in milliseconds of each restored table, by name.
         self.restored: dict[str, int] = {}
-        # By restored table name: the number of writes of each table id when that table was first seen ACTIVE.
+        # By restored table name: the write counts by table id, as of when the restored table was first seen ACTIVE.
         self._writes_when_active: dict[str, dict[int, int]] = {}
         self._acknowledged: set[str] = set()
         self._reported_earliest_ms: set[int] = set()
@@ -64,7 +64,7 @@ class Backups(Transfers):
         return {"TableName": self.table, "Key": {"g": name, "k": name}}
 
     async def make_tables(self) -> None:
-        """Create the table with no index, a global one, or also a local one. A restore loads each differently."""
+        """Create the table with no index, a global index, or both kinds. A restore loads each case differently."""
         more: dict[str, Any] = {}
         for member, name, keys, projection in _INDEXES[: self.rng.randint(0, len(_INDEXES))]:
             shape = {"KeySchema": key_schema(keys), "Projection": {"ProjectionType": projection}}
@@ -211,7 +211,7 @@ class Backups(Transfers):
         await self._restore_backup(left[0]["BackupArn"], self._acknowledged, self._done)
 
     def check(self) -> None:
-        """Compare each restored table with the logs, which are complete only now that no transaction is open."""
+        """Compare each restored table with the logs. The logs are complete only once no transaction is open."""
         leaders = leaders_of(self.context.machines)
         states = {group_id: leader.host.replicas[group_id].state for group_id, leader in leaders.items() if group_id}
         for name, moment_ms in self.restored.items():

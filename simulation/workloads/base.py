@@ -33,8 +33,6 @@ READS = frozenset(("GetItem", "Query", "Scan", "TransactGetItems", "DescribeStre
 
 @dataclass(frozen=True, slots=True)
 class WorkloadContext:
-    """The parts of a run that every workload can access."""
-
     world: World
     knobs: Knobs
     clients: Clients
@@ -104,7 +102,6 @@ class Workload:
 
     @property
     def busy_workers(self) -> int:
-        """The number of workers that have not finished."""
         return sum(not task.done() for task in self._workers)
 
     @property
@@ -162,7 +159,6 @@ class Workload:
 
 
 def table_shape(keys: tuple[str, ...]) -> dict[str, Any]:
-    """Return the CreateTable parameters of an on-demand table with one or two string keys."""
     return {
         "AttributeDefinitions": [{"AttributeName": name, "AttributeType": "S"} for name in keys],
         "KeySchema": key_schema(keys),
@@ -175,7 +171,6 @@ def key_schema(keys: tuple[str, ...]) -> list[dict[str, str]]:
 
 
 def is_active(response: ClientResponse) -> bool:
-    """Whether a DescribeTable response shows that the table and all its global indexes are ACTIVE."""
     if not response.is_ok:
         return False
     table = response.body["Table"]

@@ -18,7 +18,7 @@ from simulation.workloads.registers import Registers, value_in
 from testbed.histories.records import Action, Call
 from wire import catalog_pb2
 
-# These times are in seconds, and are scaled by `Knobs.pace`. The first is measured from the start of the writes.
+# Seconds, scaled by `Knobs.pace`. ADDED_AFTER_S is measured from the start of the writes.
 ADDED_AFTER_S = (0.5, 4.0)
 DROPPED_AFTER_S = (0.0, 0.3)
 # The last index is added just before the writes stop, so that no later write hides a row that its backfill missed.
@@ -186,7 +186,6 @@ class Indexes(Registers):
 
     # ------------------------------------------------------------------ final checks
     def pending_work(self) -> str:
-        """Describe any index that is still being changed, built or updated, or return an empty string."""
         if not all(task.done() for task in self._changes):
             return "an index update has not been accepted"
         table = self._newest_table()

@@ -112,7 +112,7 @@ class Lists(Workload):
             self._check_read(read)
 
     def _check_order(self, key: str, appends: list[_Append]) -> None:
-        """Check that no element precedes one whose append was acknowledged before its own was sent."""
+        """Check real-time order: if one append was acknowledged before another was sent, it must come first."""
         first_return = math.inf
         for append in reversed(appends):
             if append.invoked_at > first_return:

@@ -37,7 +37,7 @@ def value_in(attributes: dict[str, Any] | None) -> str | None:
 class Registers(Workload):
     name = "registers"
     table = "registers"
-    # The prefix of this workload's values. `checks` identifies commits by value, so a run must not use one twice.
+    # The prefix of this workload's values. `checks` identifies commits by value, so prefixes must be unique in a run.
     letter = "v"
 
     def __init__(self, *arguments: Any) -> None:

@@ -68,7 +68,7 @@ class Workloads:
         self.complete({workload: workload.finish() for workload in self}, bound_s, "read the final state")
 
     def check(self) -> None:
-        """Call this only while the cluster is quiescent."""
+        """Run every workload's final checks. The cluster must be quiescent."""
         for workload in self:
             workload.check()
 

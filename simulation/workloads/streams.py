@@ -38,7 +38,6 @@ _OUTCOMES = {RequestOutcome.OK: records.Outcome.OK, RequestOutcome.UNKNOWN: reco
 
 
 def reply_of(response: ClientResponse) -> Reply:
-    """Convert a simulated client's response to the form that the clients in testbed.histories expect."""
     outcome = _OUTCOMES.get(response.outcome, records.Outcome.FAILED)
     if response.code == "TransactionInProgressException":
         outcome = records.Outcome.UNKNOWN
@@ -55,7 +54,7 @@ class FollowedStream:
     disabled_from: float = math.inf
 
     def expected(self, write: Write) -> Write:
-        """Return `write` with an outcome that says whether it must (OK), may (UNKNOWN) or must not (FAILED) appear."""
+        """Return `write` with its outcome set to OK, UNKNOWN or FAILED if it must, may or must not be in the stream."""
         if write.outcome is records.Outcome.FAILED or write.invoked_at > self.disabled_from:
             return replace(write, outcome=records.Outcome.FAILED)
         is_within = self.enabled_from <= write.invoked_at and write.returned_at <= self.enabled_until
@@ -150,7 +149,7 @@ class Streams(Workload):
                 return
 
     async def _open_new_children(self, consumer: StreamConsumer, shards: list[Json]) -> None:
-        """Check that every router serves a shard that any router has listed, even before it learns of the split."""
+        """Check that every router serves a newly listed child shard, even if that router has not seen the split yet."""
         new = self.context.checks.ranges.children.keys() - consumer.lineages.keys()
         for shard in [one["ShardId"] for one in shards if partition_of(one["ShardId"]) in new]:
             request = {"StreamArn": consumer.arn, "ShardId": shard, "ShardIteratorType": "TRIM_HORIZON"}
@@ -160,7 +159,6 @@ class Streams(Workload):
                     consumer.problems.append(f"{router_id} denies {shard}")
 
     def pending_work(self) -> str:
-        """Describe the streams that are still being enabled or disabled, or return an empty string."""
         catalog = newest_catalog(self.context.machines.values())
         unsettled = [one.stream_id for one in catalog.streams if one.state in UNSETTLED] if catalog else []
         return f"streams {unsettled} are being enabled or disabled" if unsettled else ""
@@ -202,7 +200,7 @@ class Streams(Workload):
                 raise self.violation(f"{consumer.arn} is gone though it is enabled")
             last, items = consumer.changes, self._items
             if consumer.has_gaps:
-                # The later records of an item that a split has moved may be in a gap of the child.
+                # Skip partitions that have split, because a moved item's later records may be in a gap of the child.
                 unsplit = [lineage for lineage in consumer.lineages.values() if lineage.partition not in parents]
                 last = [change for lineage in unsplit for change in lineage.runs[-1]]
                 items = {change.key: self._items[change.key] for change in last}

@@ -201,7 +201,6 @@ class Tables(Workload):
         return catalog
 
     def pending_work(self) -> str:
-        """Describe a table that is still being created or deleted, or return an empty string."""
         for table in self._catalog().tables:
             if table.state != catalog_pb2.TABLE_ACTIVE:
                 return f"table {table.name} is in state {table.state}"

@@ -46,7 +46,7 @@ class Admission(NamedTuple):
 
 
 def worst_excess(admissions: list[Admission], rate: float, since: float) -> tuple[float, float]:
-    """Return the most units by which consumption was ahead of `rate` at any admission, and the time of that admission.
+    """Return the largest excess of consumed units over the units that `rate` supplies, and the time of that excess.
 
     A request may overdraw a bucket, and so may the requests in flight with it. Each request is therefore compared with
     the units of the requests that had finished before it was sent. `admissions` must be sorted by end time.

@@ -25,14 +25,11 @@ _APPEND = "SET l = list_append(if_not_exists(l, :none), :new), v = :v"
 
 
 class ItemLocation(NamedTuple):
-    """A table and key under which a list can be stored."""
-
     table: str
     key: str
 
     @property
     def address(self) -> dict[str, Any]:
-        """The TableName and Key parameters of a request for this item."""
         key = {"k": {"S": self.key}}
         return {"TableName": self.table, "Key": {"g": {"S": self.key[:2]}, **key} if self.table == INDEXED else key}
 
@@ -251,7 +248,7 @@ class Transactions(Workload):
             self._known[_NAMES[location]] = _KnownList(location, elements)
 
     def _record_read(self, call: Transaction, location: ItemLocation, item: dict[str, Any] | None) -> None:
-        """Record the read of one item. An empty location of the moving list reveals nothing, so it is ignored."""
+        """Record the read of one item. Ignore a missing item of the moving list, because the list may be elsewhere."""
         if item is None and location in MOVING_LOCATIONS:
             return
         elements = _elements(item or {})
@@ -295,12 +292,12 @@ class Transactions(Workload):
         }
         response = await self.send(worker, "Query", request)
         for item in response.body.get("Items", ()):
-            # One transaction writes the same value to several items.
+            # Record a read for each item, because one transaction may have written the value to several items.
             call = self._call("index", is_single_read=True, is_eventual=True)
             self._record_read(call, ItemLocation(INDEXED, item["k"]["S"]), item)
 
     async def _transact_get(self, worker: int, locations: list[ItemLocation]) -> bool:
-        """Read several items atomically. If all its locations are read, the moving list must be in exactly one."""
+        """Read several items atomically. A read of all the moving list's locations must find the list exactly once."""
         call = self._call("get together")
         request = {"TransactItems": [{"Get": location.address} for location in locations]}
         response = await self.send(worker, "TransactGetItems", request)
