@@ -244,7 +244,8 @@ def test_peers_that_were_connected_before_a_group_came_are_known_to_it(cluster: 
     cluster.until(lambda: GROUP in cluster.host("n4").replicas, "it is opened")
     wait_on(cluster, "n1", "n2", "n4")
     cluster.hand_to("n4")
-    assert {node.id for node in cluster.host("n4").group(GROUP).connected_nodes} == {"n1", "n2"}
+    members = cluster.host("n4").group(GROUP).members
+    assert members.connected.intersection(members.peers) == {"n1", "n2"}
 
 
 def test_a_waiting_move_is_logged_once(cluster: MovingCluster, capsys: pytest.CaptureFixture[str]) -> None:
