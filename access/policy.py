@@ -91,7 +91,7 @@ class Policy:
         return f"Policy({self.name!r})"
 
     def warning(self, subject: str = "") -> str:
-        """Return a warning about condition keys and account ids that will not work as they appear to, or ""."""
+        """Return a warning about condition keys and account ids that will not work as the author expects, or ""."""
         conditions = [one for each in self.statements for one in each.conditions]
         on_batches = [one for action in _BATCHES for each in self.statements_for(action) for one in each.conditions]
         on_dax = [key for each in self.statements if each.names_dax for key in each.keys]

@@ -1,4 +1,4 @@
-"""Reads and checks the Signature Version 4 of a request, with the service's errors in the service's order.
+"""Reads and checks the Signature Version 4 of a request. It reports the same errors as AWS, in the same order.
 
 Invariant: no error quotes a header, because a client may have put a secret in the wrong place.
 """

@@ -1,7 +1,7 @@
 """Links to the web console.
 
-Invariant: unless the user asks for the link, it carries the fault token only on a terminal, because redirected output
-often ends up in a log.
+Invariant: a link includes the fault token only if it is printed to a terminal or the user has asked for the link,
+because redirected output often ends up in a log.
 """
 
 from __future__ import annotations

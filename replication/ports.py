@@ -77,7 +77,7 @@ class StateInstaller(Protocol):
     def put(self, key: bytes, value: bytes) -> None: ...
 
     def commit(self, applied_index: int) -> None:
-        """Add the switch to the staged state to the write batch."""
+        """Make the staged state the current one. The change is added to the write batch."""
         ...
 
     def abort(self) -> None:

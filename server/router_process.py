@@ -198,9 +198,9 @@ async def run(
 ) -> int:
     """Serve until SIGTERM or SIGINT, and return the exit status. Raises OSError if a port is in use.
 
-    With `ready_descriptor`, a previous router still holds the ports, and is stopped once this router reports on that
-    descriptor that it is connected (server.take_over). `worker_options` turns the addresses of joined nodes into the
-    worker's arguments.
+    `ready_descriptor` is given if a previous router still holds the ports. Once this router has connected to the nodes,
+    it reports on the descriptor, and the previous router is then stopped (server.take_over). `worker_options` turns the
+    addresses of joined nodes into the arguments of the worker process.
     """
     loop = asyncio.get_running_loop()
     stop = StopRequest()

@@ -23,10 +23,10 @@ from topology.placement import splits
 
 @contextmanager
 def seed_limits(knobs: Knobs) -> Iterator[None]:
-    """Apply the seed's limits, and restore the original constants however the run ends.
+    """Override constants with the seed's limits, and restore the constants however the run ends.
 
-    The limits shrink the steps of indexes, the archive and global tables, and the records of applied requests and
-    transactions. They also slow the routers' timer to the seed's pace.
+    Indexes, the archive and global tables then work in smaller steps, and partitions remember fewer applied requests
+    and transactions. The routers' timer is slowed to the seed's pace.
     """
     wanted: dict[tuple[ModuleType, str], object] = {
         # Marking all thousand possible groups for rebuilding would take a fifth of a core run's time.

@@ -1,7 +1,7 @@
-"""Rare situations that the seeds must reach now and then. A batch prints their counts, and a soak fails on a zero.
+"""Rare situations that some seeds must reach, because a check proves nothing about a situation that never occurs.
 
-A check proves nothing about a situation that never occurs. Most are recognized by an event of a node: something that it
-logs, or a rare message that it sends (simulation.checks).
+A batch of seeds prints how often each situation occurred, and a soak run fails if one never did. Most situations are
+recognized by an event that a node logs, or by a rare message that it sends (simulation.checks).
 """
 
 from __future__ import annotations

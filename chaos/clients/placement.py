@@ -1,7 +1,7 @@
 """Finds a key's partition by querying the cluster, which is needed if the table's partition hash is secret.
 
-A table that was created encrypted has a secret hash. The lookup uses a parallel Scan with one segment per partition,
-which accepts a start key only in the segment that contains the key.
+A table that was created encrypted has a secret hash. The lookup tries the key as the start key of a parallel Scan with
+one segment per partition. Only the segment that contains the key accepts it.
 """
 
 from __future__ import annotations

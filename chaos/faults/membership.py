@@ -79,7 +79,9 @@ class LoseNode(MembershipStep):
     victim: Victim
 
     def inject(self, arena: Arena, state: FaultState) -> Steps:
-        """Remove the node from the catalog only after the rebuild, because a removal also triggers a rebuild."""
+        """Destroy a node, wait until its replicas are rebuilt, and remove it. An earlier removal would itself start the
+        rebuild.
+        """
         node = _one_node(arena, self.victim, state)
         roster = arena.target.roster
         arena.target.discard_node(node)

@@ -65,7 +65,7 @@ class ExitWatcher:
 
     @contextmanager
     def expecting(self, services: Counter[str]) -> Iterator[None]:
-        """Treat the exits of `services` as expected. At the end of the block, wait for their events or a timeout."""
+        """Expect the containers of `services` to exit. After the block, wait for their exit events or a timeout."""
         with self._changed:
             self._expected += services
         try:

@@ -37,7 +37,7 @@ async def replicas_agree(session: Session, nodes: Mapping[str, str]) -> Verdict:
 def agreement(
     wrong: list[str], items: int, seen: Collection[str], nodes: Mapping[str, str], zones: set[str]
 ) -> Verdict:
-    """Build the verdict. `seen` has the nodes that served reads, `nodes` their AZs, and `zones` the router AZs."""
+    """Build the verdict. `seen` names the nodes that served reads, `nodes` maps to AZs, and `zones` have routers."""
     compared = sorted(name for name in seen if name)
     detail = f"{counted(items, 'item')} compared on {', '.join(compared) or 'no node'}"
     unreached = sorted(name for name, az in nodes.items() if name not in seen and az not in zones)

@@ -1,7 +1,7 @@
 """Makes the test table global. Every region puts and deletes the same items, and reads the others' heartbeats.
 
-testbed.histories.regions and chaos.region_lag check the results. Each item is written for only a few seconds, so that
-no later write hides a stale value that a region brings back after an outage.
+testbed.histories.regions and chaos.region_lag check the results. Each item is written for only a few seconds. If a
+region brings back a stale value after an outage, no later write therefore overwrites the evidence.
 """
 
 from __future__ import annotations

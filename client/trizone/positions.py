@@ -37,7 +37,7 @@ def number_of_iterator(iterator: str) -> int:
 
 
 def has_branches(iterator: str) -> bool:
-    """Whether a LATEST iterator belongs to a shard that precedes a split, and so does not mark the stream's end."""
+    """Whether a LATEST iterator is for a shard from before a split. Such an iterator is not at the stream's end."""
     return iterator.rsplit("|", 2)[1] == _ITERATOR_VERSION_WITH_BRANCHES
 
 
@@ -69,7 +69,7 @@ def roots(shards: Sequence[Shard]) -> list[Shard]:
 
 
 def without_latecomers(shards: Sequence[Shard]) -> list[Shard]:
-    """Omit descendants of open shards, which were created during the listing and may have unlisted siblings."""
+    """Omit descendants of open shards. They were created during the listing, so their siblings may be missing."""
     unfinished: set[str] = set()
     for shard in shards:
         if shard.last is None or shard.parent in unfinished:

@@ -61,7 +61,7 @@ class Members:
         return [one.node_id for one in self.by_name.values() if one.link is not None and not one.is_draining]
 
     def supported_s(self, node_ids: Iterable[str], now_s: float) -> float:
-        """The latest time at which none of these nodes had started a takeover."""
+        """The latest time up to which none of these nodes can have started to take over as leader."""
         latest: dict[str, float] = {}
         for member in self.by_name.values():
             latest[member.node_id] = max(latest.get(member.node_id, 0.0), member.supported_s)
@@ -87,7 +87,7 @@ class Members:
                 self.dismiss(member)
 
     def dismiss(self, member: Member) -> None:
-        """Mark a member without a lease as leaving."""
+        """Mark a member as leaving, and close its link. The member must no longer hold a lease."""
         member.is_leaving = True
         if member.link is not None:
             member.link.close()
@@ -100,7 +100,7 @@ class Members:
         return [name for name, member in self.by_name.items() if member.is_leaving]
 
     def remove(self, names: Iterable[str]) -> None:
-        """Stop waiting for members that the record no longer lists."""
+        """Stop waiting for members that the leadership record no longer lists."""
         for name in names:
             del self.by_name[name]
         self._release()

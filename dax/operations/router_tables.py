@@ -51,7 +51,7 @@ class _DiscardingPort:
         return 0.0
 
     def call_later(self, delay_ms: int, callback: Callable[[], None]) -> None:
-        """Drop the callback."""
+        """Never call back, because a dry run needs no timers."""
 
 
 class _DryCall(AwaitedCall):

@@ -59,9 +59,9 @@ _EMPTY: Item = {}
 def parse_condition(text: str, parameter: str = CONDITION, *, may_be_translated: bool = False) -> Condition:
     """Parse a condition. `parameter` is the request member that it came from, such as FilterExpression.
 
-    Set `may_be_translated` only if the text does not come directly from a client, but from dynamo.queries.legacy or
-    from a router that has validated it. Otherwise a translated legacy parameter is a syntax error, as in DynamoDB. The
-    result is immutable and cached. Raises ValidationException.
+    `may_be_translated` also accepts the internal syntax into which dynamo.queries.legacy translates legacy parameters.
+    Set it only for text from that module or from a router that has validated it. In a client's own text, that syntax
+    must be an error, as in DynamoDB. The result is immutable and cached. Raises ValidationException.
     """
     if may_be_translated and is_translation(text):
         return (_translated_condition if _is_cacheable(text) else _translated_condition.__wrapped__)(text, parameter)

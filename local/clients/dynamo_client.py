@@ -137,7 +137,7 @@ class DynamoClient:
             raise CommandError(f"the new table {table} did not become ACTIVE in time", hint=self._commands.status)
 
     def put_all(self, table: str, records: Sequence[bytes]) -> None:
-        """Write up to 25 items (dynamo.records) with different keys."""
+        """Write up to 25 items, encoded as in dynamo.records. No two items may have the same key."""
         left: Json = {table: [{"PutRequest": {"Item": orjson.Fragment(record_json(one))}} for one in records]}
         for _ in self.attempts():
             sent, left = left, self.call("BatchWriteItem", RequestItems=left).get("UnprocessedItems", {})

@@ -38,7 +38,7 @@ class Login:
     """The user and password of HTTP Basic authentication. Methods raise CommandError."""
 
     def __init__(self, folder: ClusterFolder, *, is_owned: bool) -> None:
-        """An owned cluster (`is_owned`) reads local files for its client, so it always requires a password."""
+        """With `is_owned`, the cluster's only client can make it read local files, so a password is always required."""
         self._folder = (folder.regions_root or folder).first_cluster()
         self._settings = self._folder.founding_settings()
         self._takes_token = is_owned or bool(

@@ -123,7 +123,7 @@ def serve(
 ) -> None:
     """Serve the API until a stop signal. `supervisors` is keyed by region, or by "" for a single cluster.
 
-    With `is_owned`, the cluster has a single client, which can replace it if a repair fails.
+    `is_owned` means that the cluster has a single client, which can start a new cluster if a repair fails.
     """
     with suppress(InterruptedByUser), ExitStack() as stack:
         waiter = Waiter(stops.wake)

@@ -26,7 +26,7 @@ class Throttles:
         return bool(self._applied)
 
     def set_only(self, wanted: Mapping[ThrottleTarget, Throttle]) -> None:
-        """Set these switches, and revert the others that were set here."""
+        """Turn throttling on for the `wanted` tables, and revert every other switch that this object has set."""
         for target in self._applied.keys() - wanted.keys():
             self._revert(target)
         for target, throttle in wanted.items():

@@ -135,7 +135,7 @@ class _SeedReader:
         return [file for file in others if file not in helpers], matched
 
     def _without_mixed_directories(self, terraform: list[SeedFile], files: Sequence[SeedFile]) -> list[SeedFile]:
-        """Drop the Terraform files that were found in a given directory that also contains other seed files."""
+        """Drop the Terraform files of each directory that the user named as a seed, if it has other seed files too."""
         mixed = {_given_path(file) for file in files if file.directories and not _is_terraform(file)}
         skipped = [file for file in terraform if file.directories and _given_path(file) in mixed]
         for file in filter(_may_define_tables, skipped):

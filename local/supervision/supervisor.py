@@ -342,7 +342,7 @@ class Supervisor:
 
     @staticmethod
     def watch_all(clusters: Sequence[Supervisor], stops: StopRequests) -> bool:
-        """Report processes that exit or restart. Returns True on a stop signal, and False if none is left."""
+        """Report processes that exit or restart. Returns True on a stop signal, and False once all have exited."""
 
         def live() -> dict[tuple[Supervisor, str], ProcessRecord]:
             return {(one, record.name): record for one in clusters for record in one._live()}

@@ -44,9 +44,9 @@ def next_step(
     There is never more than one extra voter, because a fourth voter already raises the quorum to three. Among the
     departing voters, a lagging voter is removed first, because it makes a quorum harder to reach.
 
-    A `lost` voter is removed just before its successor is promoted. Otherwise every quorum of the four voters would
-    need the successor. The lost voter is removed earlier if the successor `is_rebuilding`, because a rebuild needs the
-    confirmation of every voter (replication.log.marks).
+    A `lost` voter is removed just before the learner that replaces it is promoted. Otherwise every quorum of the four
+    voters would need the new voter. The lost voter is removed earlier if the learner `is_rebuilding`, because a rebuild
+    needs the confirmation of every voter (replication.log.marks).
     """
     wanted = wanted_replicas(partition)
     voters, learners = membership.voters, membership.learners

@@ -21,7 +21,7 @@ RECORDS_END: Final = b"f"
 
 
 class Area:
-    """The encryption progress of an area. Immutable, so that a scan can keep the state that matches its view."""
+    """The encryption progress of an area. Immutable, so that a scan can keep the progress as of the scan's start."""
 
     __slots__ = ("done_to", "layout")
 

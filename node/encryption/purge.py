@@ -60,7 +60,7 @@ class FilePurger:
         return {file["name"].lstrip("/") for file in self._store.table_files()}
 
     async def _flush(self, filler: bytes = _FILLER) -> None:
-        """Flush all families and switch to another log file, which RocksDB does only if something was written."""
+        """Flush all families and start a new log file. RocksDB does so only after a write, hence the `filler` key."""
         self._store.write_now(Family.META, filler, b"")
         await self._compactor.flush(JOB)
         self._store.write_now(Family.META, filler, None)

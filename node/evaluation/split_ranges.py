@@ -1,7 +1,7 @@
 """Decides whether an operation refers to hashes that a split has moved to a child. Pure.
 
-Invariant: an operation is checked when it is evaluated, not when it arrives, because it may wait across a split. Only a
-partition that has children needs the check. Operations whose key is a transaction id are never rejected.
+Invariant: an operation is checked when it is evaluated, not when it arrives, because the partition may split in
+between. Only a partition with children needs the check. Operations whose key is a transaction id are never rejected.
 """
 
 from __future__ import annotations

@@ -143,7 +143,9 @@ class IndexLeader:
             self._cluster.send(node_id, parent, query)
 
     def parent_delivered(self) -> None:
-        """Propose the entry which records that the parent has delivered all changes from before the split."""
+        """Propose an entry to record that the parent partition has delivered all index changes from before the
+        split.
+        """
         if self._ask_parent_at != math.inf:
             self._ask_parent_at = math.inf
             self._propose_own(log_pb2.LogEntry(parent_delivered=True), None)

@@ -144,7 +144,7 @@ def handle_read_together(
 
 
 def read_together(context: WriteContext, request: data_pb2.Transaction, time: int) -> data_pb2.TransactionAnswer:
-    """Read the latest values of the items. A successful multi-partition read also watches them from `time` on."""
+    """Read the items' latest values. A successful multi-partition read also watches them for writes from `time` on."""
     locks, dropped_tables = context.transactions.locks, context.state.dropped_tables
     answer = data_pb2.TransactionAnswer(vote=data_pb2.VOTE_YES)
     keys = []

@@ -1,7 +1,8 @@
-"""The marks that identify the encrypted rows of a partition. node.encryption.store acts on them.
+"""The marks that say which rows of a partition are encrypted. node.encryption.store acts on them.
 
-Marks are replicated like all other state, and come first in a snapshot. Invariant: rows that contain partition keys are
-never in the write batch when their mark is added. Either the table or index is new, or the batch is written first.
+Marks are replicated like all other state, and come first in a snapshot. Invariant: when a table or index is marked, the
+write batch holds none of its rows that contain a partition key. A new table or index has no rows yet. For an existing
+one, the batch is written to the store before the mark is added.
 """
 
 from __future__ import annotations

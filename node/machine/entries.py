@@ -43,9 +43,10 @@ class SkippedMutations(NamedTuple):
 
 
 def is_deferrable(version: int, payload: bytes) -> bool:
-    """Whether an archive stream may keep the entry itself instead of recording each of its writes.
+    """Whether an archive stream may refer to the log entry instead of recording each of the entry's writes.
 
-    The writes of a transaction cannot be derived from one entry, and a stream command changes which streams record.
+    Transactions are excluded, because their writes cannot be derived from one entry. So are stream commands, because
+    they change which streams are recording.
     """
     return version == LOG_ENTRY_VERSION and len(payload) <= _DEFERRABLE_BYTES_MAX
 

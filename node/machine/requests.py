@@ -1,9 +1,9 @@
 """The request ids of the writes that a partition has applied, which make it safe to retry a write of unknown outcome.
 
 There is one record per log entry. The records are in the OUTBOX column family, so that their tombstones do not slow
-down scans of DATA. The ids are cached in memory, and responses are read on demand. Invariants: applying is total and
-deterministic, so eviction depends only on the log. Eviction deletes the oldest records as one range and advances
-`forgotten_time`. A write issued up to that time may have been applied even if its id is not here.
+down scans of DATA. The ids are cached in memory, and responses are read on demand. Invariants: applying an entry is
+deterministic and never fails, so eviction depends only on the log. Eviction deletes the oldest records as one range and
+advances `forgotten_time`. A write issued up to that time may have been applied even if its id is not here.
 """
 
 from __future__ import annotations

@@ -173,7 +173,10 @@ class TransactionRecords:
         self._store.put(_OUTBOX, prefix + keyspace.transaction_key(transaction_id), stored)
 
     def _forget(self, prefix: bytes, oldest_kept: int) -> None:
-        """Evict the oldest closed transactions, one log entry's at a time, as a restart loses any finer order."""
+        """Evict the oldest closed transactions.
+
+        Transactions that one log entry closed are evicted together, because their order is not known after a restart.
+        """
         while self._closed and (self._closed[0][0] < oldest_kept or len(self.known) - len(self.unfinished) > ROWS_MAX):
             for transaction_id in self._closed.popleft()[1]:
                 self.known.remove(transaction_id)

@@ -39,9 +39,9 @@ def stored_directories(store: StoreReader) -> dict[str, int]:
 
 
 def identify_directory(store: Store, node_id: str, number: int, *, is_new: bool) -> None:
-    """Give a founder's data directory the id `number`, unless it has an id or the node has ever lost data.
+    """Give a founder's data directory the id `number`, unless it already has an id or the node has ever lost data.
 
-    A directory from an earlier release gets its id at the first start after the upgrade has finished.
+    A directory that an earlier release created gets its id when the node first starts after the upgrade has finished.
     """
     ids, identity = stored_directories(store), identity_in(store) or {}
     is_due = is_new or identity["format"] >= storage_format(DIRECTORY_IDS_LEVEL)

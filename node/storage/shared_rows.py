@@ -34,7 +34,7 @@ def tokens_section(prefix: bytes) -> Section:
 
 
 def span(head: bytes, first_hash: bytes, end: bytes) -> tuple[bytes, bytes]:
-    """Return the key range under `head` for the hashes in [first_hash, end)."""
+    """Return the range of the keys with the prefix `head` whose hashes are in [first_hash, end)."""
     return head + first_hash, head + end if end else keyspace.after(head)
 
 

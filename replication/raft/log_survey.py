@@ -37,7 +37,7 @@ def successor(
 ) -> str | None:
     """Return the voter that should lead a recovery, or None if a recovery is impossible or unnecessary.
 
-    `voters_since` is the term and the index of the entry that lists `voters`.
+    `voters_since` is the term and the index of the log entry that made `voters` the group's voters.
     """
     if not voters or not reports.keys() >= set(voters):
         return None

@@ -173,9 +173,9 @@ class Progress:
 
     # ------------------------------------------------------------------ responses
     def responded(self, now: float, *, is_contact: bool = True, echoed_sent_at: float = 0.0) -> None:
-        """Record a response.
+        """Record a response. The recorded times never move backwards.
 
-        A quiescent node reports responses late, so only newer times are kept. Otherwise the leader might step down.
+        Responses to a quiescent node's heartbeats are passed on late, and an old time could make the leader step down.
         """
         if now > self.responded_at:
             self.responded_at = now

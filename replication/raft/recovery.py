@@ -170,9 +170,10 @@ class Recovery:
         self._reports, self._votes = {}, {}
 
     def on_vote_request(self, candidate: str, request: Message, *, has_live_leader: bool) -> None:
-        """Handle a RECOVERY_VOTE_REQUEST. Unlike an ordinary vote, this is allowed while being rebuilt.
+        """Handle a RECOVERY_VOTE_REQUEST. Unlike in an ordinary election, a replica may vote while it is being rebuilt.
 
-        If a vote lost with the disk had elected a leader in that term, another voter would have the term and refuse.
+        The replica may have voted in this term before it lost its disk. That is safe: if the earlier vote had elected a
+        leader, another voter would already have the term and would refuse, and a recovery needs every voter's vote.
         """
         if request.term <= self._engine.term or has_live_leader:
             return

@@ -204,8 +204,8 @@ class Authorizer:
     def require(self, caller: Caller, needs: Iterable[Need], region: str = "") -> None:
         """Raise AccessDeniedException unless the caller has all of these permissions.
 
-        `region` is the value of aws:RequestedRegion, and defaults to each resource's region. For needs on tables and
-        streams, do a strong catalog read first.
+        `region` is the value of aws:RequestedRegion, and defaults to each resource's region. This method uses the local
+        copy of the catalog, so do a strong catalog read before calling it for a table or a stream.
         """
         if caller is UNRESTRICTED:
             return

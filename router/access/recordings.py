@@ -56,7 +56,7 @@ class Recordings:
         return None if running is None else running.recording
 
     def unchecked_caller(self, access_key: str) -> Caller:
-        """Return the caller for an access key on a cluster that does not check signatures."""
+        """On a cluster that does not check signatures, return the caller that an access key stands for."""
         running = self._running.get(access_key)
         return UNRESTRICTED if running is None else running.caller
 

@@ -42,7 +42,9 @@ class Terms(NamedTuple):
 
     @property
     def starts_at_first_use(self) -> bool:
-        """Whether refilling is delayed until the first request, so that an on-demand bucket starts at `switch.left`."""
+        """Whether refilling waits for the first request, which then finds exactly `switch.left` units (on-demand
+        only).
+        """
         return self.switch.left is not None and not self.switch.is_frozen and not self.capacity.provisioned
 
     def rules(self, peak: float = 0.0) -> Rules:

@@ -64,7 +64,7 @@ class ScanMerge:
         return [] if self._in_flight else self._next_reads()
 
     def moved(self, read: SliceRead, cut: Callable[[bytes, bytes], list[RangeSlice]]) -> list[SliceRead]:
-        """Handle a split: use `cut` to reslice the unmerged range, and return the reads to send next."""
+        """Handle a split: use `cut` to slice the rest of the key range anew, and return the reads to send next."""
         if self._is_obsolete(read):
             return []
         self.slices = [*self.slices[: self._head], *cut(self.slices[self._head].start, self.slices[-1].end)]

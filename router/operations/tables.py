@@ -99,7 +99,10 @@ def check_access(call: Call, table: TableInfo) -> None:
 
 
 def denied(call: Call, error: DynamoError | None = None) -> Exception:
-    """Return NeedsCatalog until a strong catalog read has run, then `error` (default: ResourceNotFoundException)."""
+    """Return the exception to raise for an error that may be due to a stale copy of the catalog.
+
+    It is NeedsCatalog until a strong catalog read has run, and then `error` (default: ResourceNotFoundException).
+    """
     if call.catalog_confirmed:
         return error or resource_not_found()
     return NeedsCatalog()

@@ -156,10 +156,10 @@ class Pending:
             self.entries_after = min(self.entries_after, node_time)
 
     def follow(self, moved: pb.Moved, new_id: int) -> bool:
-        """Readdress the operation after MOVED or ASK_PARENT. Returns False if its creator must regroup it.
+        """Readdress the operation after MOVED or ASK_PARENT. Returns False if the operation's creator must do that.
 
-        The current partition has not applied the operation and never will. The operation follows one split at a time,
-        because any partition on the way may have applied the same client write through another router.
+        The partition that responded has not applied the operation and never will. The operation goes only to the direct
+        parent or child, because any partition on the way may have applied the same client write through another router.
         """
         self.in_doubt = self.is_repeat = self.sent = False
         self.id, self.term, self.tried = new_id, 0, _NONE_TRIED

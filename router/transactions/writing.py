@@ -74,7 +74,7 @@ class _End(Pending):
 
 
 class _Applied(Pending):
-    """Notifies a partition of fully applied transactions. Best effort: the leader's recovery covers a lost notice."""
+    """Tells a partition which transactions are fully applied. If this is lost, the leader's recovery finds out."""
 
     __slots__ = ()
 

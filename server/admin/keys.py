@@ -31,7 +31,7 @@ class KeysBridge(LoopBridge):
         self._free = threading.Semaphore(REPORTS_MAX)
 
     def report(self, caller: Caller, body: Json, region: str) -> bytes:
-        """Return a table's diagnosis. `{"save_only": true}` only saves this router's counts. Raises Refusal."""
+        """Return a table's capacity report, or with `save_only` just save this router's counts. Raises Refusal."""
         if body == {"save_only": True}:
             return orjson.dumps(self._run(self._save()))
         if not self._free.acquire(blocking=False):

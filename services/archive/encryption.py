@@ -2,10 +2,10 @@
 
     `TZE` | format(1) | header length(2) | header | salt(32) | nonce(12) | AES-256-GCM ciphertext | checksum(4)
 
-The header is JSON and names the key: {"root_key": version}, or the members of a WrappedKey. Each object is encrypted
-with its own key, which is derived from that key and the salt. Its name and all bytes before the nonce are
-authenticated. The checksum is the CRC-32 of the name and all other bytes. Invariant: only an object with a correct
-checksum can raise KeyUnavailable, and only an altered one can raise Damaged.
+The JSON header names a root key version ({"root_key": version}) or a table's data key (the members of a WrappedKey).
+The object is encrypted with a key derived from the header's key and the salt. The object's name and all bytes before
+the nonce are authenticated. The checksum is the CRC-32 of the name and all other bytes. Invariant: only an object with
+a correct checksum can raise KeyUnavailable, and only an altered one can raise Damaged.
 """
 
 from __future__ import annotations

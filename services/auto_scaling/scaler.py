@@ -51,7 +51,7 @@ class Scaler:
         cluster.part(Recorder).listeners.append(self._on_usage)
 
     def follow_catalog(self) -> None:
-        """Also watch targets without requests in this process, so that they can scale in. Called by routers."""
+        """Also watch the targets that get no requests in this process, so that they can scale in. Called by routers."""
         self._scales_idle_targets = True
         self._cluster.copy.listeners.append(self._wake)
         self._wake()

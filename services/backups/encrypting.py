@@ -58,7 +58,7 @@ async def run(context: Context, _lease: Lease) -> None:
 
 
 async def _recordings(cluster: Cluster) -> list[Job]:
-    """Return the jobs that write runs, including jobs that so far exist only in the catalog."""
+    """Return the backup and point-in-time recovery jobs, including jobs that so far exist only in the catalog."""
     begun = map(Job.from_catalog, jobs_in_catalog(cluster.copy).values())
     jobs = [job for job in begun if job.kind in (TAKE_BACKUP, RECOVERY)]
     jobs += await cluster.jobs.all_of(TAKE_BACKUP) + await cluster.jobs.all_of(RECOVERY)

@@ -1,4 +1,4 @@
-"""The job that restores a backup or a point in time. Invariant: the table becomes ACTIVE complete, or is deleted."""
+"""The job that restores a backup or a point in time. Invariant: the table gets all its items, or it is deleted."""
 
 from __future__ import annotations
 

@@ -137,7 +137,7 @@ class _Buckets:
         return _Bucket(rule, rule.size, time_s)
 
     def watch_ranges(self, time_s: int, rule: Rule, ranges: Mapping[int, float]) -> None:
-        """Add a bucket for each key range that consumes faster than it refills."""
+        """Add a token bucket for each key range that consumes units faster than its bucket would refill."""
         for key_range, units in ranges.items():
             if units > rule.rate and key_range not in self.ranges:
                 self.ranges[key_range] = _Bucket(rule, rule.size + rule.rate, time_s + 1)

@@ -31,7 +31,7 @@ async def follow_catalog(context: Context, jobs: list[Job]) -> None:
 
 
 async def run(context: Context, lease: Lease) -> None:
-    """Check the keys that are due and advance archivals, until no key is watched. Safe to cancel at any point."""
+    """Check KMS keys when due and continue archiving tables, until no key is watched. Safe to cancel at any point."""
     cluster = context.cluster
     schedule = CheckSchedule(context.settings.kms, lease.job.progress.setdefault("refused_ms", {}))
     await cluster.confirm()

@@ -50,7 +50,7 @@ class CheckSchedule:
         return max(0, min(self._due_ms.values(), default=now_ms + self._settings.check_interval_ms) - now_ms)
 
     def postpone(self, table: TableInfo, now_ms: int) -> None:
-        """Record a check that does not count toward archival, such as one without a response."""
+        """Schedule the next key check after one that does not count toward archiving the table, such as a timeout."""
         self._last_refusal_ms.pop(_name(table), None)
         self._due_ms[_name(table)] = now_ms + self._settings.check_interval_ms
 

@@ -113,7 +113,10 @@ async def _handle_membership(cluster: Cluster, call: RegionCall) -> bytes:
 
 
 async def _admit(cluster: Cluster, news: pb.MemberNews) -> None:
-    """Create or adopt the table of a member that is new to this region, reject it, or wait for a later message."""
+    """Handle a message to a member of this region that is not known here yet.
+
+    Create a table for the member, adopt an existing table, reject the member, or wait for a later message.
+    """
     group = deepcopy(news.group)
     group.own_id = news.receiver_id
     own = own_member(group)

@@ -30,7 +30,7 @@ class Cursor:
     awaited_parent: int = 0
 
     def has_sent(self, epoch: int, position: int) -> bool:
-        """Whether the peer has a complete copy from `epoch` and the outbox up to `position`."""
+        """Whether the peer has been sent a full copy that began in `epoch`, and the outbox up to `position`."""
         has_copy = self.epoch == epoch and self.copied_hash is None
         return has_copy and self.position >= position and not self.awaited_parent
 
@@ -61,9 +61,10 @@ class Cursors:
         return Cursor() if cursor is None or cursor.epoch < 0 else replace(cursor, position=0, awaited_parent=parent)
 
     def skip_to(self, partition: int, position: int) -> None:
-        """Skip a partition's outbox up to `position`, because a full copy replaces those writes.
+        """Skip a partition's outbox up to `position`, because a full copy of the partition replaces those writes.
 
-        The copy does not cover the ranges of descendants, so descendants that awaited those writes start a copy too.
+        Some skipped writes may be to items that splits have since moved to descendants. The copy does not include those
+        items, so each descendant that was waiting for this outbox starts a full copy too.
         """
         cursor = self.by_partition[partition]
         cursor.position, cursor.awaited_parent = position, 0

@@ -1,7 +1,7 @@
 """Merges the membership state that global table members exchange, and derives its effects on the local table. Pure.
 
-Invariants: a member's state only grows, so messages may be delayed, duplicated or lost. A member is ACTIVE only once
-its table is serving. A table that has served requests is deleted only at a client's request.
+Invariants: a member's state only moves forward, so it is safe for messages to be delayed, duplicated or lost. A member
+is ACTIVE only once its table is serving. A table that has served requests is deleted only at a client's request.
 """
 
 from __future__ import annotations

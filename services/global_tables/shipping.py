@@ -69,7 +69,7 @@ class Shipper:
             await asyncio.sleep(POLL_S)
 
     def has_handed_over(self, member_id: int, epoch: int) -> bool:
-        """Whether a peer has everything up to the writes that `seal` found."""
+        """Whether a peer has been sent all the data that this leaving member must hand over. False before `seal`."""
         cursors, last = self._cursors.get(member_id), self._last_writes
         return cursors is not None and last is not None and cursors.have_sent(epoch, last)
 

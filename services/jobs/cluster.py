@@ -44,7 +44,7 @@ def confirmed_call(region: str = SYSTEM_REGION) -> AwaitedCall:
 
 
 class PartitionMoved(DynamoError):
-    """The partition has split since the caller read the map, which now shows the split. The operation had no effect."""
+    """The operation had no effect, because its partition has split. The partition map now shows the split."""
 
     def __init__(self) -> None:
         error = failure_error(Failure.MOVED)

@@ -1,7 +1,9 @@
-"""Lets a worker report deliveries to stream functions to its router, if fault injection is enabled.
+"""Lets a worker tell its router about each batch that it delivers to a function, if fault injection is enabled.
 
 Each report is a line of JSON on a dedicated socket. If the report has `may_repeat` set, the router responds with one
-byte. After REPEAT, the worker must send the report of the duplicate, or an empty line if it made none.
+byte. REPEAT asks for a duplicate delivery. The worker must then report the duplicate, or send an empty line if it made
+none.
+
 Invariant: only a successful delivery waits for the router, for at most RESPONSE_TIMEOUT_S. After a timeout, no delivery
 waits until the router responds again.
 """

@@ -59,7 +59,7 @@ class LabelFollower:
         return bool(self._in_file or self._labels.missed)
 
     async def refresh(self) -> None:
-        """Read the keys again, if a policy needs them."""
+        """Read the aliases and tags of the KMS keys again, if a policy needs them."""
         labels, clock = self._labels, self._cluster.clock
         if self._cluster.settings.kms.endpoint:
             names = key_names(self._in_file) or "the aliases or tags of keys"

@@ -83,7 +83,9 @@ class TriggerStatus:
             log.info(PRINTED, trigger=self._id, text=text)
 
     def _loggable(self, line: str) -> str | None:
-        """Truncate a line to this second's log limits. Returns None once the limit notice has been logged."""
+        """Truncate a line to what may still be logged in this second. Returns None after the limit has been
+        reported.
+        """
         second = int(self._clock.monotonic())
         if second != self._second:
             self._second, self._lines, self._characters = second, 0, 0

@@ -77,7 +77,7 @@ class Scenarios:
         self._wait(self._cluster.settings.timeouts.operation_ms / 1000 / (1 - DRIFT_MAX))
 
     def leader_without_a_database_gives_way(self, conditions: Conditions) -> None:
-        """Check that a leader without database access is replaced. It cannot drop dead members, so writes stall."""
+        """Check that a leader without database access is replaced, or else a dead member would block writes forever."""
         cluster, leader = self._cluster, self._cluster.leader()
         if leader is None or len(cluster.processes) == 1:
             return

@@ -39,7 +39,9 @@ class ProgressWatcher:
         self._cluster.world.at(self._interval_s, self._sample)
 
     def note_fault(self) -> None:
-        """Treat every job as unhealthy in the next sample, because the fault may have healed by then."""
+        """Excuse every job from making progress in the next sample, which could miss a fault that has already
+        healed.
+        """
         self._is_disturbed = True
 
     def wait_for_progress(self) -> None:

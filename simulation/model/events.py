@@ -66,7 +66,7 @@ def _lose_disk(state: State, node: str) -> State:
 
 
 def _power_returns(state: State) -> Iterator[Step]:
-    """Yield the outcomes of a power cut for one node. Handling all nodes in one step would repeat much work."""
+    """Yield what a power cut may have done to the next node's disk. One step for all nodes would repeat much work."""
     node, state = state.undecided[0], state._replace(undecided=state.undecided[1:])
     outcomes = [(f"{node} is not affected", state)]
     for text, parent, child in _earlier_disks(node, state.replica(PARENT, node), state.replica(CHILD, node)):

@@ -39,7 +39,10 @@ def _has_lost_entry(group: Group) -> bool:
 
 
 def _too_few_rows(state: State) -> str | None:
-    """Check that a majority has the child's rows, in the child or an unsplit parent. Failed disks count as copies."""
+    """Check that after a committed split, a majority of the voters have the child's rows.
+
+    A voter counts if it has the child, or a parent that will still create the child, or if its disk has failed.
+    """
     committed = state.groups[PARENT].committed
     entry = committed and committed.split_entry
     if entry is None:

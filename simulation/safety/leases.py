@@ -39,7 +39,7 @@ class Leases:
                     self._check(lease)
 
     def promised(self, follower: str, leader: str, asked_at: float) -> None:
-        """Check that a short lease ends before the follower's promise does, in simulation time. Raises Violation."""
+        """Check that the leader's short lease ends before the follower's promise not to vote does. Raises Violation."""
         clock = self._clocks[follower]
         promise_s = clock.seconds_until(clock.monotonic() + SHORT_LEASE_S)
         lease_s = self._clocks[leader].seconds_until(lease_end([asked_at], 1, SHORT_LEASE_S))

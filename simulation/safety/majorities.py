@@ -113,7 +113,7 @@ class Majorities:
         return self._ends.get(parent, _NOTHING) >= commit.position and self._applied[parent] < commit.position[1]
 
     def check_copies(self, node_id: str, held: Mapping[int, RaftReplica]) -> None:
-        """Check that a majority still has each commit, after a turn in which a node changed or deleted a replica."""
+        """Check that a majority still has each group's newest commit, after a node has changed or deleted a replica."""
         for group_id in self.newest:
             if group_id not in held:
                 self._ends.pop((node_id, group_id), None)
@@ -131,7 +131,10 @@ class Majorities:
         self._ends = {key: end for key, end in self._ends.items() if key[0] != node_id}
 
     def recovered(self, node_id: str, group: RaftReplica, *, may_lose: bool) -> bool:
-        """Check that no voter has committed entries that a recovery's winner lacks. Return whether none were lost."""
+        """Check the node that has won a recovery. Returns whether it has every committed entry.
+
+        It may lack committed entries only if `may_lose` is set and no other voter has a newer log.
+        """
         group_id = group.group_id
         commit, end = self.newest.pop(group_id, None), self._ends.get((node_id, group_id), _NOTHING)
         if commit is not None and end < commit.position:

@@ -49,7 +49,7 @@ class RangeSums(StateSums):
             sums[ring_hash] = sums.get(ring_hash, 0) ^ term
 
     def of_replica(self, prefix: bytes, lineage: Lineage) -> int:
-        """Return the checksum of a replica's logical state, which is the same whether or not it shares its rows."""
+        """Return a replica's checksum, which is the same whether or not its rows are under a shared prefix."""
         if not lineage.is_shared:
             return self.of(prefix)
         without_rows = reduce(xor, self._by_hash.get(prefix, {}).values(), self.of(prefix))

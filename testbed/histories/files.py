@@ -244,7 +244,9 @@ def _is_end(document: Mapping[str, Any], calls: int) -> bool:
 
 
 def _json(line: str) -> object:
-    """Parse one line. A line without a newline counts as truncated only if it is invalid, as editors may omit it."""
+    """Parse one line. Editors may omit the last newline, so its absence means truncation only if the JSON is
+    invalid.
+    """
     try:
         return orjson.loads(line)
     except orjson.JSONDecodeError:

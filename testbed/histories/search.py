@@ -152,10 +152,11 @@ def _advance(timeline: _Timeline, state: State) -> State:
 
 
 def _successors(timeline: _Timeline, state: State) -> list[State]:
-    """Return the states that result from applying one more call in flight, when the next event is a blocked return.
+    """Return the states that result from applying one more of the calls in flight.
 
-    The most promising state is last, so that it is tried first. The priority is the returning call itself, then a call
-    that produces the value it requires, then the others by earliest return.
+    This is needed when the next event is the return of a call that has not been applied yet. The most promising state
+    is last, so that it is tried first. Applying the returning call is best, then a call that writes the value which the
+    returning call requires, then the other calls by earliest return.
     """
     number, mask, value = state
     returning = timeline.events[number][1]

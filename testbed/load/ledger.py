@@ -21,7 +21,7 @@ _COUNT, _STATE = "I", "B"
 class Ledger:
     """The write counts of one worker.
 
-    All workers share the first `records` items. Of the items inserted later, this worker owns one in every `workers`.
+    All workers share the first `records` items. The items inserted later are assigned to the workers round-robin.
     """
 
     def __init__(self, records: int, worker: int, workers: int) -> None:

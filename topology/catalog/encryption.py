@@ -46,7 +46,7 @@ def start_new(cluster: pb.ClusterEncryption, table: pb.Table) -> None:
 
 
 def start_existing(cluster: pb.ClusterEncryption, table: pb.Table, *, has_jobs: bool) -> None:
-    """Start encrypting an existing table. A cluster without a jobs table has never written to its archive."""
+    """Start encrypting an existing table. `has_jobs` is False without a jobs table, when nothing is archived yet."""
     table.encryption = pb.ENCRYPTION_STARTING
     # With `encrypts_all`, the jobs table is not done until the backups of deleted tables are encrypted.
     has_backups = table.region != SYSTEM_REGION or (table.name == JOBS_TABLE and cluster.encrypts_all)

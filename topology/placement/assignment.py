@@ -240,7 +240,9 @@ class _Leaders:
             self.zone_loads[az_of[leader]] += 1
 
     def balance(self) -> None:
-        """Apply improving chains. Each lowers the sum of squared loads of the nodes or, failing that, of the AZs."""
+        """Pass leadership along chains while that evens out the leader counts of the nodes or, failing that, the
+        AZs.
+        """
         while self._improve():
             pass
 

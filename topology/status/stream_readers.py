@@ -22,7 +22,7 @@ SKIPPED_AFTER_MS: Final = 60_000
 
 
 def unread_partitions(arn: str, nodes: Iterable[pb.NodeStatus]) -> list[int]:
-    """Return the partitions whose shard of the stream is not being read, which is all if it has no consumer."""
+    """Return the partitions whose shard of the stream is not being read. Without a consumer, that is all of them."""
     replicas = [replica for node in nodes for replica in node.replicas if replica.partition != CATALOG_PARTITION]
     reads = [(one.partition, one.stream_read_ago_ms[arn]) for one in replicas if arn in one.stream_read_ago_ms]
     latest_ms = min((ago_ms for _, ago_ms in reads), default=0)

@@ -41,7 +41,9 @@ class Overlay:
         return changed | repeated
 
     def close(self) -> None:
-        """Restore the variables that still have this overlay's value. Call it again if those values are put back."""
+        """Restore each variable that still has this overlay's value. Call it again if a fixture puts such a value
+        back.
+        """
         self._attributes.pop("setdefault", None)
         for name, value in self._values.items():
             if value != self._earlier[name] and _get(name) == value:

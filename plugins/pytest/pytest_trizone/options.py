@@ -133,7 +133,8 @@ def read_options(config: pytest.Config, environment: Mapping[str, str]) -> Optio
 def seed_of(config: pytest.Config, markers: Iterable[pytest.Mark]) -> Seed:
     """Return the seed of a test with these markers, which are ordered closest first. Raises InvalidUsage.
 
-    Parameters set at a wider level than the paths belong to another seed, and do not apply.
+    The closest marker that has `seed` gives the paths. Parameters from more distant markers, or from the configuration
+    file, were meant for a different seed and are then ignored.
     """
     parameters: dict[str, str] = {}
     for marker in markers:

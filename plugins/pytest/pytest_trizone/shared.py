@@ -80,7 +80,10 @@ class SharedCluster:
         return connection
 
     def end_turn(self) -> None:
-        """Release the lock, first repairing an existing cluster for its other users. Our own is repaired on reset."""
+        """Release the lock on the cluster. A cluster that this process did not start is first repaired for other users.
+
+        A cluster that this process started is repaired by the next reset instead.
+        """
         turn, self._turn = self._turn, None
         if turn is not None:
             with turn:

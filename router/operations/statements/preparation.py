@@ -47,7 +47,7 @@ class Permit:
         self._version = version
 
     def begin_read(self, read: Read) -> None:
-        """Set the read that runs next. The request's initial authorization covers only the first read."""
+        """Set the read that runs next. Each read after the first needs its own authorization."""
         if CURRENT_READ in self._request:
             self._version = -1
         self._request = {**self._request, CURRENT_READ: read}

@@ -1,8 +1,9 @@
 """Builds DescribeStream's list of shards from the shards that each partition has stored.
 
 The shards of one partition form a chain. A split closes a shard and gives it two children, one in each partition.
-Partitions trim independently, so two rules keep a reader from missing a branch or reading an item out of order: the
-ancestors of a trimmed shard count as trimmed, and a shard names its parent only while its sibling is listed too.
+Partitions trim independently, so two rules keep a reader from missing a branch or reading an item out of order:
+- The ancestors of a trimmed shard count as trimmed.
+- A child of a split has a ParentShardId only while the other child is listed too.
 """
 
 from __future__ import annotations

@@ -129,9 +129,10 @@ class Proposer:
         return pace.is_in_time(new.deadline_s - starts_s, self._site.timeout_s())
 
     def _mark_conflicts(self, new: _QueuedSubmission) -> None:
-        """Mark the keys that another region is currently writing as conflicts.
+        """Mark the keys of `new` that another region is currently writing as conflicts.
 
-        No region loses the same key twice in a row. Otherwise a closer region could monopolize an item.
+        A region never gets a conflict on the same key twice in a row. Otherwise a closer region could monopolize an
+        item.
         """
         member_index = new.submission.origin_seat
         others = [one.keys for one in (*self._taken, *self._waiting) if one.submission.origin_seat != member_index]

@@ -135,7 +135,10 @@ class Plan:
             del similar[TESTS_PER_COMBINATION_MAX:]
 
     def rounds(self) -> list[list[Trial]]:
-        """Group the trials into rounds of one per combination, so that a short budget covers many combinations."""
+        """Group the trials into rounds, each with at most one trial per `Trial.combination`.
+
+        A run that has time for only a few rounds then still covers many combinations.
+        """
         chosen = [_choose(ways) for ways in self._trials.values()]
         return [
             [trials[number] for trials in chosen if number < len(trials) and self._can_happen(trials[number])]
