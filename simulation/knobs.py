@@ -207,9 +207,7 @@ class Knobs:
 
     @property
     def children(self) -> range:
-        """The ids that splits are expected to give to new partitions. After a catalog recovery, splits may use
-        others.
-        """
+        """The expected ids of the partitions that splits create. After a catalog recovery, splits may use others."""
         count = self.splits + (AUTOMATIC_SPLITS if self.automatic_split_bytes else 0)
         return range(self.partitions + 1, self.partitions + count + 1)
 

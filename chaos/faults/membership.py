@@ -79,9 +79,7 @@ class LoseNode(MembershipStep):
     victim: Victim
 
     def inject(self, arena: Arena, state: FaultState) -> Steps:
-        """Destroy a node, wait until its replicas are rebuilt, and remove it. An earlier removal would itself start the
-        rebuild.
-        """
+        """Destroy a node, and remove it only after its replicas are rebuilt, as a removal would force the rebuild."""
         node = _one_node(arena, self.victim, state)
         roster = arena.target.roster
         arena.target.discard_node(node)

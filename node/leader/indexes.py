@@ -143,9 +143,7 @@ class IndexLeader:
             self._cluster.send(node_id, parent, query)
 
     def parent_delivered(self) -> None:
-        """Propose an entry to record that the parent partition has delivered all index changes from before the
-        split.
-        """
+        """Propose an entry to record that the parent has delivered all index changes from before the split."""
         if self._ask_parent_at != math.inf:
             self._ask_parent_at = math.inf
             self._propose_own(log_pb2.LogEntry(parent_delivered=True), None)

@@ -42,9 +42,7 @@ class Terms(NamedTuple):
 
     @property
     def starts_at_first_use(self) -> bool:
-        """Whether refilling waits for the first request, which then finds exactly `switch.left` units (on-demand
-        only).
-        """
+        """Whether an on-demand bucket is not refilled until the first request, which then finds `switch.left`."""
         return self.switch.left is not None and not self.switch.is_frozen and not self.capacity.provisioned
 
     def rules(self, peak: float = 0.0) -> Rules:

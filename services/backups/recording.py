@@ -99,9 +99,7 @@ class Recording:
         run.count(segment, versions, await finish_write(self.cluster, write_object, store, name, versions))
 
     async def write_run(self, root: str, versions: Iterator[Version], *, compacts: bool = False) -> Run:
-        """Write a new run. `versions` may block. If this may take hours, set `compacts` to compact other runs
-        meanwhile.
-        """
+        """Write a new run. `versions` may block. If this may take hours, set `compacts` to merge runs meanwhile."""
         run = Run()
         with self.new_segment() as segment:
             while taken := await self.cluster.offload(take_object, versions):

@@ -83,9 +83,7 @@ class TriggerStatus:
             log.info(PRINTED, trigger=self._id, text=text)
 
     def _loggable(self, line: str) -> str | None:
-        """Truncate a line to what may still be logged in this second. Returns None after the limit has been
-        reported.
-        """
+        """Truncate a line to what may still be logged this second. Returns None once the limit was reported."""
         second = int(self._clock.monotonic())
         if second != self._second:
             self._second, self._lines, self._characters = second, 0, 0

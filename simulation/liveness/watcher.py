@@ -39,9 +39,7 @@ class ProgressWatcher:
         self._cluster.world.at(self._interval_s, self._sample)
 
     def note_fault(self) -> None:
-        """Excuse every job from making progress in the next sample, which could miss a fault that has already
-        healed.
-        """
+        """Excuse every job from making progress in the next sample, which could miss a brief fault."""
         self._is_disturbed = True
 
     def wait_for_progress(self) -> None:

@@ -244,9 +244,7 @@ def _is_end(document: Mapping[str, Any], calls: int) -> bool:
 
 
 def _json(line: str) -> object:
-    """Parse one line. Editors may omit the last newline, so its absence means truncation only if the JSON is
-    invalid.
-    """
+    """Parse one line. Editors may omit the last newline, so a line without one is truncated only if invalid."""
     try:
         return orjson.loads(line)
     except orjson.JSONDecodeError:

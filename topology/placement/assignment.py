@@ -240,9 +240,7 @@ class _Leaders:
             self.zone_loads[az_of[leader]] += 1
 
     def balance(self) -> None:
-        """Pass leadership along chains while that evens out the leader counts of the nodes or, failing that, the
-        AZs.
-        """
+        """Pass leadership along chains to even out the leader counts of the nodes or, failing that, of the AZs."""
         while self._improve():
             pass
 

@@ -41,9 +41,7 @@ class Overlay:
         return changed | repeated
 
     def close(self) -> None:
-        """Restore each variable that still has this overlay's value. Call it again if a fixture puts such a value
-        back.
-        """
+        """Restore each variable that still has this overlay's value. Call it again if a fixture puts one back."""
         self._attributes.pop("setdefault", None)
         for name, value in self._values.items():
             if value != self._earlier[name] and _get(name) == value:
