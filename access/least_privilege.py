@@ -71,7 +71,8 @@ def relocate(needs: Iterable[Need], *, account: str = "", region: str = "") -> l
 def policy_for(needs: Sequence[Need], *, leading_keys: bool = False, attributes: bool = False) -> Json:
     """Return the least-privilege identity policy for one or more needs, as a document.
 
-    `leading_keys` and `attributes` add conditions, but only to actions whose recorded requests all satisfy them.
+    `leading_keys` and `attributes` add conditions on dynamodb:LeadingKeys and dynamodb:Attributes. An action gets such
+    a condition only if all its recorded requests satisfy the condition.
     """
     by_right: dict[tuple[str, str], list[Need]] = {}
     for need in needs:

@@ -141,8 +141,7 @@ class Expectation:
     @computed_field  # type: ignore[prop-decorator]
     @property
     def category(self) -> Literal["correctness", "timing", "effect"]:
-        """The kind of expectation. An `effect` is a lower bound on a fault's impact, without which a run tests too
-        little.
+        """The kind of expectation. An `effect` requires a minimum impact of a fault, so that the run tests enough.
 
         The category is derived instead of stored, so that it is also available for results from earlier versions.
         """

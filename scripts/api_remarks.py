@@ -1,7 +1,8 @@
 """Limitations of individual operations for the API support page. Maintained by hand and tested with real requests.
 
 Used by scripts.generate_api_support and by the test of docs/reference/api_support.md. Invariant: an operation without a
-remark supports every request parameter. Parameters of a missing feature are found in the service model, at any depth.
+remark supports every request parameter. The parameters that belong to an unsupported feature are looked up in AWS's
+service model, including nested parameters.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Passes the log events of simulated processes to the run, which aims faults at them and counts rare situations."""
+"""Passes the log events of simulated processes to the run, which uses them to time faults and to count rare cases."""
 
 from __future__ import annotations
 

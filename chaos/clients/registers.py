@@ -139,7 +139,7 @@ class RegisterLoad:
         return {register.key: len(register.acknowledged_at) for register in self.registers}
 
     def longest_write_gap_s(self, partition: int, since_s: float) -> float:
-        """Return the partition's longest gap between acknowledged writes, ignoring gaps over by `since_s`."""
+        """Return the partition's longest gap between acknowledged writes, ignoring gaps that ended by `since_s`."""
         own = [register for register in self.registers if register.partition == partition]
         return self._longest_gap_s([moment for one in own for moment in list(one.acknowledged_at)], since_s)
 

@@ -169,7 +169,7 @@ def _accounts(items: Sequence[Json]) -> dict[str, tuple[int, int]]:
 def bank_problems(
     bank: Sequence[str], accounts: Mapping[str, tuple[int, int]], least: Mapping[str, int], most: Mapping[str, int]
 ) -> list[str]:
-    """Check a restored bank. `accounts` has (balance, transfers) by key, and `least` and `most` bound the transfers."""
+    """Check a restored bank. `accounts` has (balance, transfer count) by key. `least` and `most` bound each count."""
     if missing := [key for key in bank if key not in accounts]:
         return [f"{key} is missing" for key in missing]
     problems = [

@@ -68,7 +68,7 @@ class ShardReader:
     def __init__(
         self, ask: Ask, start: Checkpoint, ends: Mapping[str, int], *, skips_trimmed: bool, patience_s: float
     ) -> None:
-        """`ends` gives the last sequence number to read in some shards and their descendants. Others are read fully."""
+        """`ends` maps a shard id to the last sequence number to read. Shards inherit their parent's end, if any."""
         self.loop = asyncio.get_running_loop()
         self._call_once = ask
         self._stream = Stream(self._call, start.stream_arn)

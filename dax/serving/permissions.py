@@ -105,7 +105,7 @@ class Client:
         return True
 
     def table_caller(self, method: Method, now_s: float, actions: Iterable[str] = ()) -> Caller:
-        """Return the caller that accesses tables for a request. Raises DynamoError if the client may not send it.
+        """Return the identity with which to access tables. Raises DynamoError if the client may not call `method`.
 
         `actions` are the action names of a transactWriteItems.
         """

@@ -202,9 +202,9 @@ def exit_text(code: int | None) -> str:
 
 
 def send(record: ProcessRecord, number: signal.Signals) -> bool:
-    """Send a signal to a process, or SIGKILL to the whole group that it leads. Returns False if it has already exited.
+    """Send a signal to a process. Returns False if the process has already exited.
 
-    Raises CommandError if the process belongs to another user.
+    If the process leads a group, SIGKILL goes to the whole group. Raises CommandError if another user owns the process.
     """
     if not record.is_alive:
         return False

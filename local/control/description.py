@@ -18,7 +18,7 @@ _ALL_ADDRESSES = ("0.0.0.0", "::")
 
 
 def require(folder: ClusterFolder, needs: Mapping[str, object]) -> None:
-    """Raise CommandError unless the clusters match every requirement in `needs` that has a value."""
+    """Raise CommandError unless the running cluster has each setting in `needs`. Empty or false values are ignored."""
     settings = folder.first_cluster().founding_settings()
     actual = {
         "regions": sorted(folder.regions()),

@@ -1,6 +1,6 @@
 """Pauses the links between regions, and waits until the replicas of global tables are equal.
 
-Invariant: a link is changed only while both of its ends serve, so that they never disagree.
+Invariant: a link is paused or resumed only while both of its regions are serving, so both agree on the link's state.
 """
 
 from __future__ import annotations

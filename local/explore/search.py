@@ -1,7 +1,7 @@
-"""Explores a command: one run for each kind of fault, and a bisection over request shapes when a run goes wrong.
+"""Reruns a command once for each kind of fault. If a run goes wrong, bisection finds the request shape that caused it.
 
-Invariant: a finding has occurred in two runs, one of which is its replay. If it rests on the command's failure, the
-command has also passed again without faults.
+Invariant: a finding is reported only if it occurred in two runs, one of which used the finding's replay token. If the
+only evidence is that the command failed, the command must also pass another run without faults.
 """
 
 from __future__ import annotations

@@ -138,9 +138,9 @@ class Resetter:
         return ResetReport(tuple(sorted(deleted)), seeded, tuple(sorted(warnings)))
 
     def restore(self, seed: Seed | None, settings: Collection[ClusterSettings], region: str = "") -> None:
-        """Like `reset`, but faster if the seed is the same as last time, because unchanged tables are only refilled.
+        """Like `reset`, but faster for the same seed as last time: unchanged tables are refilled, not recreated.
 
-        `settings` holds the current settings of all clusters, which must run this version of Trizone.
+        `settings` holds the current settings of all clusters. The clusters must run this version of Trizone.
         """
         if region != self._region:
             self._close_loader()

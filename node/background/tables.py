@@ -308,7 +308,7 @@ class TableDaemon:
 
     @property
     def notable_version(self) -> int:
-        """The catalog version of the last non-routine change, which every node and router acknowledges at once."""
+        """The catalog version of the last non-routine change. Nodes and routers acknowledge such changes at once."""
         return self._notable[0]
 
     def served_version(self) -> int:

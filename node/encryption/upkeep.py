@@ -100,7 +100,7 @@ class EncryptionUpkeep:
         return ""
 
     def follow(self, tables: Iterable[pb.Table], *, is_catalog_confirmed: bool) -> None:
-        """Start any purge, rewrite or key rotation that is due. Rotation waits until the catalog is not stale."""
+        """Start any purge, rewrite or key rotation that is due. A rotation starts only if `is_catalog_confirmed`."""
         catalog = self._host.catalog
         if catalog is None or not catalog.encryption.root_key_id or self._is_working:
             return

@@ -60,7 +60,9 @@ class Quiescence:
         return [group_id for group_id, at in events.items() if now > at]
 
     def begin(self, now: float) -> None:
-        """Enter or extend quiescence. Call it only if no work is pending and `due` has just returned no groups."""
+        """Enter or extend quiescence. Requires that no work is pending, and that `due()` has just returned no
+        groups.
+        """
         if not self.is_on:
             self.is_on = True
             self._begun += 1

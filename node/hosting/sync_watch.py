@@ -38,9 +38,9 @@ class SyncWatch:
         return now - started_at if started_at is not None else 0.0
 
     def is_late(self, now: float, overdue_s: float, led: Callable[[], list[int]]) -> bool:
-        """Whether the running sync has taken longer than `overdue_s`. `led` returns the affected partitions to log.
+        """Whether the running sync has taken longer than `overdue_s`. Raises TimeoutError after SYNC_STUCK_S.
 
-        Raises TimeoutError after SYNC_STUCK_S.
+        `led` returns the partitions that this node leads, for the log message.
         """
         waited_s = self.waited_s(now)
         if waited_s > SYNC_STUCK_S:

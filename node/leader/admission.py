@@ -182,7 +182,10 @@ class WriteQueue:
         self._counted_bytes = self.held_bytes
 
     def proposed(self, size: int, held_bytes: int, *, is_large: bool) -> None:
-        """Add an entry of `size` bytes to the bytes in flight, and add `held_bytes`. Pass negatives when it ends."""
+        """Count a proposed entry of `size` bytes as in flight. When the entry ends, call this with negative amounts.
+
+        `held_bytes` is the change in the memory that is held for accepted writes.
+        """
         if is_large:
             self._large_entry_bytes += size
             self._node.large_entry_bytes += size

@@ -46,7 +46,8 @@ def evaluate_indexed(
     """Evaluate a write against the item's record `old`. The effects are None unless the write changes the item.
 
     If `is_overloaded` (the outbox is full), every write to a table with global indexes is rejected. If `is_behind`,
-    only writes with large index changes are. `locate` and `owner_of` are ClusterView's, and differ only after a split.
+    only writes with large index changes are rejected. `locate` maps a hash to the partition that owned it before any
+    split, and `owner_of` maps it to the current owner (see ClusterView).
     """
     if is_overloaded or is_behind:
         copies = sum(index.kind is IndexKind.GLOBAL for index in indexes)
@@ -86,7 +87,7 @@ def evaluate_indexed(
 def _throttled_indexes(
     operation: data_pb2.Operation, effects: Effects, locate: Locate
 ) -> tuple[data_pb2.IndexUnits, ...]:
-    """Return the write's units for each global index that the router has reported as out of write capacity."""
+    """Return the capacity units that the write needs in global indexes that the router has marked as exhausted."""
     return tuple(
         taken
         for index in operation.exhausted_indexes

@@ -1,7 +1,7 @@
-"""The leader's side of a stream that a worker ships to the archive or another region (a recording).
+"""The leader's handling of recordings. A recording is a stream that a worker ships to the archive or another region.
 
-The leader reports the stream's closed time and logs the worker's progress. Invariant: no future change has a time at or
-before the closed time, because later entries get later timestamps and a transaction commits later than its votes.
+The leader logs the worker's progress, and reports the recording's closed time. Invariant: every future change has a
+time after the closed time, because later entries get later timestamps and a transaction commits later than its votes.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Decides, on the catalog's leader, which nodes are lost or can be dropped, and which replicas move. Pure.
 
-The moves come from topology.placement.balance. Invariant: a node is declared lost only after this leader has been
-running without a report from it for the whole configured time, or for LEAVING_TIMEOUT_S if the node is being removed.
+The moves come from topology.placement.balance. Invariant: a node is declared lost only after it has sent this leader no
+report for `replace_after_s`, or for LEAVING_TIMEOUT_S if the node is being removed. Only the time during which this
+leader was running counts.
 """
 
 from __future__ import annotations

@@ -97,7 +97,11 @@ class RangeSlices:
         self._call_back()
 
     def run(self) -> None:
-        """Spend one callback's budget. New reads go first, as most are short, but started reads get at least half."""
+        """Run reads until this callback's budget is spent.
+
+        New reads go first, because most are short. Half of the budget is reserved for the reads that have already
+        started.
+        """
         self._is_called_back = False
         self._units_left, self._seconds_left = CALLBACK_UNITS, CALLBACK_S
         waiting, opened = self._waiting, self._open

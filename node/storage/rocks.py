@@ -292,8 +292,8 @@ class RocksStore(_RocksReader):
     def flush_all(self) -> None:
         """Flush all families atomically. Blocks, but releases the GIL. A failure makes the next write fail.
 
-        rocksdict's `flush` covers one family, even with `atomic_flush`. A manual compaction first flushes all families,
-        so this method compacts an empty key range.
+        rocksdict's `flush` flushes only one family, even with `atomic_flush`. This method compacts an empty key range
+        instead, because RocksDB flushes all families before a manual compaction.
         """
         self._families[Family.META].compact_range(None, b"")
         # Flush the drive's cache, because the next flush may recycle the log that is now obsolete. If the drive fails,

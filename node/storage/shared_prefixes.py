@@ -38,7 +38,7 @@ class SharedPrefixes:
         return prefix in self.by_group.values()
 
     def in_range_of(self, group_id: int) -> list[bytes]:
-        """Return the prefixes of this group that still hold shared rows, in order, even if the group has left."""
+        """Return the shared prefixes in the group's key range, sorted. They can outlive the group's replica here."""
         start, end = keyspace.group_range(group_id)
         return sorted({prefix for prefix in self.by_group.values() if start <= prefix < end})
 

@@ -32,7 +32,7 @@ class ReadRounds:
         asks_for_leases: bool = False,
         other_clocks: Set[str] = frozenset(),
     ) -> None:
-        """`other_clocks` is a live set of the nodes on other hosts. Their clocks differ, so no lease is requested."""
+        """`other_clocks` holds the nodes on other hosts, and may change. Their clocks differ, so they give no lease."""
         self._other_clocks = other_clocks
         self._groups = groups
         self._send = send

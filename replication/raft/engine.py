@@ -278,7 +278,7 @@ class Engine(syncobj.SyncObj):
         return True
 
     def _SyncObj__onBecomeLeader(self) -> None:
-        """Only record the majority. The replica has work to do before it calls `become_leader`."""
+        """Only record that a majority has voted. The replica calls `become_leader` later, after its preparations."""
         self._has_majority = True
 
     def _SyncObj__applyLogEntries(self) -> None:

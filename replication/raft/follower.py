@@ -177,7 +177,7 @@ class Follower:
 
     # ------------------------------------------------------------------ delayed commits
     def _delay_commits_after(self, index: int) -> None:
-        """Withhold the commits after `index` for the configured delay, unless that would let the log grow too long."""
+        """Delay applying the committed entries after `index`, unless the log is too long or is being rebuilt."""
         journal = self._journal
         ratio = length_ratio(len(journal), journal.payload_bytes, self._parts.settings)
         if not journal.is_rebuilding and ratio <= RATIO_FOR_ABSENT_MAX:

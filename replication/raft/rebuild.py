@@ -116,7 +116,10 @@ class RebuildRequests:
         return sorted(set(members) - self._requests[peer].confirmed_by - {peer})
 
     def grant(self, peer: str, term: int, index: int, commit_index: int) -> tuple[int, Grant]:
-        """Return the nonce and the grant for a fully confirmed request. A repeated request gets the same grant."""
+        """Return the nonce of `peer`'s rebuild request, and a grant. Every other voter must have confirmed this leader.
+
+        A repeated request gets the same grant.
+        """
         return self._requests[peer].nonce, self._grants.setdefault(peer, Grant(term, index, commit_index))
 
     def waiting(self) -> list[str]:

@@ -146,7 +146,7 @@ class SnapshotSenders:
         return True
 
     def start_requested(self, index: int, log_term: int, membership: Membership, now: float) -> list[str]:
-        """Start the requested snapshots and return their followers. The store must reflect exactly `index`."""
+        """Start the requested snapshots and return their recipients. The store must be applied to exactly `index`."""
         peers = sorted(self.requested)
         self.requested.clear()
         for peer in peers:

@@ -43,9 +43,10 @@ def writing_objects(caller: Caller, target: Json, prefix: str) -> Iterator[Requi
 
 
 def _excluded_objects(caller: Caller, action: str, start: str, owner: Context) -> Iterator[Requirement]:
-    """For each resource pattern that a policy excludes, yield a requirement on an example object under `start`.
+    """Yield a requirement on one example object under the prefix `start` for each pattern that a policy excludes.
 
-    The example matches the pattern, and is authorized like a real object, so the statement's conditions apply.
+    A Deny excludes the patterns in its Resource, and an Allow excludes those in its NotResource. The example's name
+    matches the pattern. The example is authorized like a real object, so the statement's conditions apply.
     """
     principal = caller.principal
 

@@ -364,11 +364,12 @@ class HttpServer:
         return self._responding_node() if exchange.metric in _TRACED_METRICS else ""
 
     def serve_health(self, exchange: Exchange, path: bytes, *, head_only: bool) -> bool:
-        """Serve a health check. Returns False if `path` is not a health check's.
+        """Serve a health check. Returns False if `path` is none of these:
 
-        `/` is DynamoDB's ping, and checks whether anything can be served. `/majority` is for load balancers, because a
-        router that is cut off with its AZ can serve only eventually consistent reads. It checks only connections, so
-        that an election does not take routers out of rotation. HEALTH_PATH checks whether every write would succeed.
+        - `/` is DynamoDB's ping. It checks whether the router can serve anything.
+        - `/majority` lets a load balancer avoid a router whose AZ is cut off, and which can therefore serve only
+          eventually consistent reads. It checks only connections, so an election does not take routers out of rotation.
+        - HEALTH_PATH checks whether every write would succeed.
         """
         # A private link reveals nothing about the cluster.
         if path == HEALTH_PATH.encode() and not (self.gate is not None and self.gate.link):

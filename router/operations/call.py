@@ -167,7 +167,9 @@ class Services:
 
     @property
     def must_start_encryption(self) -> bool:
-        """Whether the settings require encrypting all tables, but the catalog does not yet. New tables wait for it."""
+        """Whether the settings say to encrypt all tables but the catalog does not yet. New tables wait until it
+        does.
+        """
         return self.encrypts_all and not self.copy.tables.encryption.encrypts_all
 
 

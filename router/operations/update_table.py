@@ -176,7 +176,7 @@ def _render(before: TableInfo, after: TableInfo, request: dict[str, Any], now_ms
 
 
 def _keep_units(shown: dict[str, Any], old: dict[str, Any]) -> bool:
-    """Copy the units from `old` into the table or index description `shown`, and return whether they differed."""
+    """Copy the provisioned throughput of the description `old` into `shown`. Returns whether the units differed."""
     units, before = shown["ProvisionedThroughput"], old["ProvisionedThroughput"]
     differs = any(units[name] != before[name] for name in throughput.UNITS)
     units |= {name: before[name] for name in (*throughput.UNITS, "NumberOfDecreasesToday")}

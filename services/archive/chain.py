@@ -97,7 +97,10 @@ class Chain:
         return [*spans, (gap_start, FOREVER)] if gap_start < FOREVER else spans
 
     def recent(self) -> list[Run]:
-        """Return the runs after the newest base. Older runs are not merged, so they can expire with their base."""
+        """Return the runs of changes after the newest base, which are the only runs that may be merged.
+
+        Older runs stay separate, so that they can expire together with their base.
+        """
         since = self.bases[-1].complete_time if self.bases else 0
         return list(takewhile(lambda run: run.newest_time > since and not run.damage, reversed(self.changes)))[::-1]
 

@@ -124,8 +124,9 @@ def copy_backup(
 ) -> None:
     """Copy a backup's stored objects into another archive. Raises Damaged.
 
-    Objects under a KMS key are verified only by their checksums, because a restore authenticates them. If
-    `encrypt_with` names a version of the root key, plaintext objects are encrypted with it during the copy.
+    An object that is encrypted with a KMS key is verified only by its checksum, because a restore authenticates it
+    later. If `encrypt_with` names a version of the root key, plaintext objects are encrypted with that version during
+    the copy.
     """
     names, reader = manifest.object_names(), EncryptedArchive(source, root_key)
     writer = EncryptedArchive(target, root_key, write_key=encrypt_with)

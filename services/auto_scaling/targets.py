@@ -1,7 +1,7 @@
 """Scalable targets, as they are stored in the settings of a table or global index. Pure.
 
-A target has the members of DynamoDB's AutoScalingSettingsDescription, because UpdateTableReplicaAutoScaling stores it
-too. It may also have CreatedMs, SuspendedState and Tags, and its policy may have CreatedMs.
+A target has the fields of DynamoDB's AutoScalingSettingsDescription, because UpdateTableReplicaAutoScaling also writes
+targets. A target may also have CreatedMs, SuspendedState and Tags, and its policy may have CreatedMs.
 """
 
 from __future__ import annotations

@@ -66,7 +66,10 @@ async def _recordings(cluster: Cluster) -> list[Job]:
 
 
 def _belongs_to(table: TableInfo, job: Job) -> bool:
-    """Whether `table` must wait for `job`. The job table waits for all jobs, which covers backups of deleted tables."""
+    """Whether `job` counts as one of `table`'s backup jobs when waiting for the archive to be encrypted.
+
+    Every job counts for the system table of jobs, so that the backups of deleted tables are waited for too.
+    """
     return table.region == SYSTEM_REGION or job.spec["table_arn"] == table_arn(table.region, table.name)
 
 

@@ -1,6 +1,7 @@
 """Expires the bases and runs that are older than the recovery period.
 
-Expiry cannot be undone, so it relies neither on one machine's clock nor on the result of an earlier check.
+Expiry cannot be undone. So it uses the time that the nodes agree on instead of one machine's clock, and it first checks
+again that the base which replaces the expired ones is undamaged.
 """
 
 from __future__ import annotations

@@ -99,7 +99,7 @@ class Shipper:
         return self._is_eager and (is_time or 2 * sum(sizes) >= RUN_BYTES)
 
     async def close_opening(self) -> None:
-        """Wait until the chain has every change up to the time at which the last partition began to record."""
+        """Wait until the archive has every change up to the time at which the last partition opened its recording."""
         await self.close(end_of_ms(await self._partitions.opened_time() >> 16))
 
     async def close(self, time: int) -> None:

@@ -81,7 +81,10 @@ class _DeferredWork:
 
 
 class Recorder:
-    """Records this process's capacity history. Until `start`, it drains the meter only on reads and saves nothing."""
+    """Records this process's capacity history from the counts in its meter.
+
+    Until `start` is called, nothing is saved, and the counts are collected only when the history is read.
+    """
 
     def __init__(self, cluster: Cluster, _tasks: TaskOwner) -> None:
         self._cluster = cluster

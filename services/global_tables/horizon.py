@@ -1,7 +1,7 @@
-"""Drops item versions and tombstones once no older write can arrive.
+"""Advances the horizon: the time up to which item versions and tombstones are dropped, as no older write can arrive.
 
-Invariant: a time becomes the horizon only if, at some instant, all members agreed on the membership, had sent each
-other all writes up to that time, and could no longer write at or before it.
+Invariant: a time T becomes the horizon only if three things held at the same instant. All members agreed on the
+membership. They had sent each other all writes up to T. None of them could still write at or before T.
 """
 
 from __future__ import annotations

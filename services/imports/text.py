@@ -121,7 +121,10 @@ class Text:
         return taken
 
     def skip_to(self, pattern: re.Pattern[str]) -> str:
-        """Skip to the next match of `pattern` (a short one) or to the end. Return the start of the skipped text."""
+        """Skip to the next match of `pattern`, or to the end. Return the first characters that were skipped.
+
+        A match must not be longer than _MATCH_CHARACTERS_MAX.
+        """
         passed = ""
         while self.peek(2 * _MATCH_CHARACTERS_MAX):
             found = pattern.search(self._buffer, self._at)

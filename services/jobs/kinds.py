@@ -25,7 +25,10 @@ Work = Callable[[Context, Lease], Awaitable[None]]
 
 @dataclass(frozen=True, slots=True)
 class UrgentWork:
-    """Short work that a queued job needs while it waits. `run` sets `Lease.stopping` to requeue the job."""
+    """Short work for a queued job that cannot wait until the job's turn.
+
+    When `is_due` returns True, the worker calls `run`. To put the job back in the queue, `run` sets `Lease.stopping`.
+    """
 
     is_due: Callable[[Context, Job], bool]
     run: Work

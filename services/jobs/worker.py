@@ -138,7 +138,7 @@ class Worker:
             await kind.run(self._queued_context, lease)
 
     async def _add_from_catalog(self) -> None:
-        """Add the jobs that exist only in the catalog, because their routers may have died before adding them."""
+        """Add the jobs that exist only in the catalog. The router that created such a job may have died midway."""
         context = self._context
         wanted = jobs_in_catalog(context.copy)
         for owner_id in sorted(wanted.keys() - self._added):

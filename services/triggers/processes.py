@@ -190,7 +190,9 @@ class ProcessLimit:
                 self._busy -= 1
 
     async def evict_if_full(self) -> None:
-        """Stop the longest-idle process if the limit is exceeded. Call this with a slot, before starting a process."""
+        """Stop the longest-idle process if there are too many. Call it after taking a slot, before starting a
+        process.
+        """
         if self._busy + len(self.idle_since_s) > self._processes_max:
             await self.end(next(iter(self.idle_since_s)))
 

@@ -1,8 +1,8 @@
 """The states of tumbling windows, stored as extra items in the table of jobs.
 
-A state can be larger than an item, so it is split into parts and the job's progress holds only its name. A name starts
-with the job's id and a slash. Invariant: a name is written once, so a deposed worker cannot overwrite a state that is
-in use.
+A state can be larger than an item, so it is split into parts. The job's progress holds only the state's name, which
+starts with the job's id and a slash. Invariant: a name is never reused, so a deposed worker cannot overwrite a state
+that is in use.
 """
 
 from __future__ import annotations

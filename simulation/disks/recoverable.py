@@ -47,11 +47,11 @@ def misses_a_move(disks: Disks, group_id: int) -> bool:
 
 
 def has_voter_before_split(disks: Disks, child: int, parents: Mapping[int, int]) -> bool:
-    """Whether a voter of `child` has a replica of an ancestor, but none of `child` itself.
+    """Whether a voter of `child` has a replica of an ancestor partition, but no replica of `child`.
 
-    Such a voter expects to get the child's rows from the ancestor. If the voter has been removed from that ancestor,
-    only the catalog can report the removal. A child that needs this voter may therefore be blocked while the catalog is
-    unavailable.
+    That voter waits for its replica of the ancestor to split and supply the child's rows. If the voter was removed from
+    the ancestor's group, it can learn this only from the catalog. So while the catalog is unavailable, a child that
+    needs this voter may be blocked.
     """
     ancestors = [parents[child]]
     while ancestors[-1] in parents:

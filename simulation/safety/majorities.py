@@ -1,7 +1,8 @@
 """Checks that every committed entry is synced on a majority when it commits, and stays on a majority afterwards.
 
-Until a child has committed an entry, its initial rows count as that entry. A disk that was lost or rolled back counts
-as still holding its data. simulation.checks calls these methods, which raise Violation.
+Until the child of a split commits its own first entry, the rows that it inherited are checked like a committed entry. A
+voter whose disk was lost or rolled back still counts towards the majority for the entries that it had.
+simulation.checks calls these methods, which raise Violation.
 """
 
 from __future__ import annotations

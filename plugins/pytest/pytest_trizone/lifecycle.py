@@ -263,7 +263,9 @@ class Lifecycle:
             self._failure = error
 
     def _restore_environment(self) -> None:
-        """Restore the environment, which a new cluster must not inherit. Existing clients stay redirected."""
+        """Restore the environment, so that a new cluster does not inherit overrides. Existing clients stay
+        redirected.
+        """
         overlay, self._overlay = self._overlay, None
         if overlay is not None:
             if self._running and self._running[-1] in self._setting_up:

@@ -27,7 +27,9 @@ class RunningCluster:
         self._control = Control(options.connect, self._ca_file)
 
     def connect(self) -> tuple[Control, Addresses]:
-        """Raises InvalidUsage if the cluster cannot be reached, or was started with other options."""
+        """Connect to the running cluster. Raises InvalidUsage if it is unreachable or was started with other
+        options.
+        """
         __tracebackhide__ = True
         options = self._options
         needs = {name: getattr(options, name) for name in ("regions", "partitions", "durability", "dax", "secure")}

@@ -165,8 +165,9 @@ class Forwarder:
     async def _drop_before_base(self, writes: list[_Write]) -> list[_Write]:
         """Fail the client writes that the table may have applied before it had a journal, and return the others.
 
-        Querying the local acceptor also advances the time that this router gives to clients, so their next writes have
-        later timestamps. A router that was idle also learns the current proposer and a slot that is not yet forgotten.
+        The check queries the local acceptor, which has two side effects. First, it advances the time that this router
+        gives to clients, so their next writes have later timestamps. Second, a router that was idle learns the current
+        proposer, and a slot that the acceptor has not yet forgotten.
         """
         site, quorum = self._site, self._quorum
         if site.now_s() - self._base_checked_s < BASE_CHECK_INTERVAL_S and not any(

@@ -56,7 +56,7 @@ async def _repeat(step: Callable[[], Awaitable[object]], pause_s: float) -> None
 
 
 async def keep_following(roles: Roles, follow: Callable[[], Awaitable[object]]) -> None:
-    """Call `follow` repeatedly until cancelled, more often while the journal is growing."""
+    """Call `follow` repeatedly until cancelled. The pauses between calls are shorter while the journal is growing."""
     slot, grown_s = 0, 0.0
     while True:
         now_s = roles.site.now_s()

@@ -97,7 +97,7 @@ class Suite:
         return replace(self._runner.rerun(trial.test, injection), includes_helpers=self._includes_helpers)
 
     def _report_flaky(self, trial: Trial, run: Run, why: str) -> None:
-        """Report the trial's test as flaky. If the run cannot be evaluated, count it as left out instead."""
+        """Report the trial's test as flaky. If `run` cannot be evaluated, report the trial as left out instead."""
         if run.obstacle:
             self._report.leave_out(run.obstacle)
             return
