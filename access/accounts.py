@@ -278,5 +278,5 @@ class _Reader:
         self.problems.append(Problem(self._document.line_of(path), path, reason))
 
     def _report_key(self, path: Path, key: str, reason: str) -> None:
-        """Report a problem with a key's line but not its text, which could be a misplaced secret."""
+        """Report a problem at the line of `key`. The key's text is left out, because it could be a misplaced secret."""
         self.problems.append(Problem(self._document.line_of((*path, key)), path, reason))

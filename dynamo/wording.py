@@ -37,7 +37,7 @@ def newer_text(error: DynamoError) -> str | None:
 def reworded(error: DynamoError, target: bytes) -> DynamoError:
     """Reword an error in a request's values or expressions for the operation with the X-Amz-Target `target`.
 
-    Do not use this for errors that depend on the table, the item or the item's size. Those never get the prefix.
+    Do not use this for errors that depend on the table, the item or the item's size. DynamoDB never prefixes those.
     """
     prefix, text = _PREFIXES.get(target.rpartition(b".")[2]), newer_text(error)
     if prefix is None or text is None or error.code != "ValidationException":

@@ -24,7 +24,7 @@ class SteadyClock:
         self._jumped_s: float | None = None
 
     def wall_ms(self) -> int:
-        """Return the wall time. For `confirm_jump_s` after a jump, it is capped at the time without the jump."""
+        """Return the wall time, but ignore a forward jump of the clock until it has lasted for `confirm_jump_s`."""
         wall_ms, now_s = self._clock.wall_ms(), self._clock.monotonic()
         offset_ms = wall_ms - int(now_s * 1000)
         if abs(offset_ms - self._offset_ms) > _JUMP_MS:

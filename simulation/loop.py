@@ -87,8 +87,8 @@ class VirtualLoop:
     def run(self, action: Callable[[], None]) -> None:
         """Run `action`, and then every callback that has become ready.
 
-        An action that creates tasks through asyncio's functions must itself be a callback
-        (simulation.incarnation.Incarnation.begin).
+        `action` itself does not run as a callback of the loop, so it cannot create tasks through asyncio's functions.
+        Use simulation.incarnation.Incarnation.begin for an action that does.
         """
         if self._is_running:
             action()

@@ -45,7 +45,10 @@ class _MemoryFiles:
 
 
 class _CountedUpkeep(EncryptionUpkeep):
-    """Counts the steps of a rewrite, except the first, which truncates the logs and skips the space check."""
+    """An EncryptionUpkeep that counts the steps in which it rewrites the store.
+
+    The first step of a rewrite is not counted, because it truncates the logs and does not check for disk space.
+    """
 
     def __init__(self, process: Process, tasks: TaskOwner) -> None:
         super().__init__(process.host, process.store, _MemoryFiles(process.machine.store), _run_inline, tasks)

@@ -97,7 +97,7 @@ def replica_document(replica: Replica) -> dict[str, Any]:
 
 
 def replica_table(name: str, replicas: Iterable[dict[str, Any]]) -> FittedTable:
-    """Build a table from the results of `replica_document`."""
+    """Build the table that lists a node's replicas. Each of `replicas` is a result of `replica_document`."""
     numbers = ("term", "first", "last", "applied", "log kB")
     table = FittedTable(
         *("partition", "state", "members", "vote", *numbers, "as of"),

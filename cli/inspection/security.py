@@ -1,6 +1,6 @@
 """The checks of the access file, the certificates and their file permissions for `trizone doctor`.
 
-Invariants: the checks only read, and report nothing for a cluster that uses neither.
+Invariants: the checks change nothing. They report nothing for a cluster without an access file and certificates.
 """
 
 from __future__ import annotations

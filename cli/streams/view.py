@@ -117,7 +117,10 @@ def best_replicas(nodes: Iterable[pb.NodeStatus]) -> list[pb.ReplicaStatus]:
 def stream_row(
     description: Mapping[str, Any], replicas: Sequence[pb.ReplicaStatus], partitions: int, unread: Collection[int]
 ) -> StreamRow:
-    """Build a row from a DescribeStream response, `best_replicas`, and the partitions with unread shards."""
+    """Build the listing's row for one stream from its DescribeStream response.
+
+    `replicas` has one replica of each partition. `unread` names the partitions whose shard no consumer is reading.
+    """
     arn = description["StreamArn"]
     # A replica reports the sizes of only its largest streams.
     reported = [

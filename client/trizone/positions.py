@@ -42,7 +42,7 @@ def has_branches(iterator: str) -> bool:
 
 
 def row_start(number: int) -> int:
-    """Return the first sequence number of the row that contains `number`."""
+    """Return the first sequence number of the row (the changes committed together) that contains `number`."""
     return number - number % PLACES
 
 

@@ -87,7 +87,7 @@ class Stream:
             members["ExclusiveStartShardId"] = page["LastEvaluatedShardId"]
 
     async def iterator(self, shard_id: str, kind: str, **members: Any) -> str:
-        """Get a shard iterator. Raises TrimmedDataAccessException, even if the whole shard or stream has expired."""
+        """Get a shard iterator. Raises TrimmedDataAccessException if the position, shard or stream has expired."""
         request = {"StreamArn": self._arn, "ShardId": shard_id, "ShardIteratorType": kind, **members}
         try:
             iterator: str = (await self._call("GetShardIterator", request))["ShardIterator"]

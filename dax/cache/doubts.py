@@ -44,7 +44,7 @@ class Doubts:
         return now_s < self.all_until_s or now_s < self._until_s.get(key, 0.0)
 
     def listed(self, now_s: float) -> list[bytes]:
-        """The keys that are in doubt individually."""
+        """Return the keys that were added one by one and are still in doubt. `add_all` does not affect this list."""
         self._expire(now_s)
         return list(self._until_s)
 

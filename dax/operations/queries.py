@@ -37,7 +37,10 @@ class QueryCache:
         self._tables = tables
 
     async def run(self, call: TableCall, encode: Callable[[Json], Awaitable[bytes]]) -> bytes:
-        """Return the cached reply, or run the call and `encode` a non-empty reply. Raises DynamoError."""
+        """Return the cached reply, or run the call and `encode` its response. Raises DynamoError.
+
+        `encode` must never return empty bytes.
+        """
         if call.request.get("ConsistentRead") or not self._node.caches.queries.ttl_s:
             return await encode(await self._tables.run(call))
         table = (await self._tables.check(call))[call.request["TableName"]]

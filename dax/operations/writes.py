@@ -95,7 +95,10 @@ class Writes:
         return response
 
     async def batch_write_item(self, call: TableCall) -> Json:
-        """Run a BatchWriteItem and retry unprocessed items, whose keys the clients lose when decoding a reply."""
+        """Run a BatchWriteItem, and retry its unprocessed items a few times.
+
+        The retries happen here because DAX clients lose the keys of unprocessed items when they decode a reply.
+        """
         response = await self._write_batch(call)
         for pause_s in BATCH_RETRY_PAUSES_S:
             if not (unprocessed := response["UnprocessedItems"]):

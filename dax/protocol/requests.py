@@ -52,7 +52,7 @@ class _Builder:
         self._name_characters = 0
 
     def single(self, part: Part, *, is_on_index: bool = False) -> Json:
-        """A request on one table, or an action of a transaction."""
+        """Build the JSON of a request on one table, or of one action of a transaction."""
         request: Json = {"TableName": part.table}
         for key, item in part.entries:
             request |= self._key_or_item(part, key, item)

@@ -105,7 +105,7 @@ class DaxListener:
         await self._sockets.open(self._own.bind_host, self._own.port)
 
     async def stop(self, drain_ms: int) -> None:
-        """Drain and close the connections within `drain_ms`. The node must still be part of the cache cluster."""
+        """Drain and close the connections within `drain_ms`. Call this before the node leaves the cache cluster."""
         await drain(self.server, self._state, self._sockets, drain_ms / 1000)
 
     async def _keep_counting_lists(self) -> None:

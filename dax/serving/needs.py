@@ -22,9 +22,10 @@ def needs_of(method: Method, arn: str, actions: Iterable[str] = ()) -> list[Need
 
 
 def needs_that_imply(method: Method, arn: str) -> list[Need]:
-    """Return the permissions that each imply a helper method such as Endpoints, unless a policy denies the method.
+    """Return the permissions that also allow a helper method, such as Endpoints. Any one of them is enough.
 
-    The example policies in AWS's documentation list only the data actions.
+    This is needed because the example policies in AWS's documentation list only the data actions. A policy that
+    explicitly denies the helper method still takes precedence.
     """
     if method in DATA_METHODS:
         return []

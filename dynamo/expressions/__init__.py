@@ -184,7 +184,7 @@ def _parse_condition(text: str, parameter: str) -> Condition:
 
 @lru_cache(CACHED_EXPRESSIONS_MAX)
 def _translated_condition(text: str, parameter: str) -> Condition:
-    """Compile a translated legacy condition. Only its paths remain to be checked for each request."""
+    """Compile a condition that was translated from legacy parameters. A request then needs to check only its paths."""
     node, paths = read_condition(text, parameter)
     return Condition(
         parameter=parameter,

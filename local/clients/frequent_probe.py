@@ -16,7 +16,10 @@ from wire.services import ADMIN_STATUSES
 
 
 class FrequentProbe:
-    """A probe for use between tests. It is not thread-safe, needs nodes of this version, and must be closed."""
+    """Polls the nodes' status cheaply enough to run between tests.
+
+    It is not thread-safe, and must be closed. The nodes must run the same Trizone version as this process.
+    """
 
     def __init__(self, settings: ClusterSettings, cluster_id: str) -> None:
         certificates = operator_certificates(settings)

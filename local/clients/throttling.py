@@ -23,7 +23,7 @@ State = Literal["on", "off", "default"]
 
 
 def summary_of(statuses: Iterable[data_pb2.NodeStatus], *, setting: bool) -> Json | None:
-    """Return whether throttling is `on` by default and how many tables differ, or None if no table is throttled."""
+    """Return the default throttling state (`on`) and the number of `exceptions`, or None if no table is throttled."""
     newest = max(statuses, key=lambda status: status.catalog_version, default=data_pb2.NodeStatus())
     switches = Switches(catalog_pb2.Catalog(throttling=newest.throttling), setting=setting)
     if not switches.is_any_on or newest.cluster_level < CAPACITY_LEVEL:

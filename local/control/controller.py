@@ -174,7 +174,10 @@ class Controller:
         return self._logs.read(self._reset_cursor if after is None else after, last)
 
     def watch(self, *, is_reset: bool = False) -> None:
-        """Start recording a layer. Pass `is_reset` only if nothing has changed since the last reset."""
+        """Start recording the changes to the cluster, which `capture` turns into a layer on top of the seed.
+
+        Pass `is_reset` only if nothing has changed since the last reset.
+        """
         self._captures.watch(self._region, self._active_faults, seed=self._loaded, is_reset=is_reset)
 
     def capture(self) -> Json:

@@ -60,7 +60,7 @@ class Regions:
                     end.await_catalog()
 
     def _change(self, link: Link, *, is_paused: bool) -> str:
-        """Pause or resume a link. Returns the ends that missed the change (after a restart, say), or ""."""
+        """Pause or resume a link. Returns the regions that missed the change (after a restart, say) and why, or ""."""
         change = {"first": link[0], "second": link[1], "is_paused": is_paused}
         missed = self._cluster_of(link[0]).api().post("links", change)["missed"]
         return ", ".join(f"{region}: {reason}" for region, reason in missed.items())

@@ -80,7 +80,10 @@ class Search:
             report.leave_out("kinds of fault after the end of the budget or an interruption", len(sweeps) - done)
 
     def _search(self, sweep: Sweep, *, is_repeat: bool) -> None:
-        """Bisect the sweep's shapes for failures. `is_repeat` means that an earlier run logged a bug at this shape."""
+        """Inject the sweep's fault, and bisect its request shapes to find those on which the fault exposes a bug.
+
+        `is_repeat` means that the sweep has a single shape, for which an earlier run already logged a bug.
+        """
         run = self._rerun(sweep)
         if len(sweep.shapes) == 1:
             self._conclude(sweep, run, is_repeat=is_repeat)

@@ -1,6 +1,6 @@
 """Detects whether anything was written to a cluster, so that a seed which is still intact need not be loaded again.
 
-Invariant: equal positions mean that no table, setting or item changed in between. If in doubt, the position is None.
+Invariant: two equal `Position`s mean that no table, setting or item changed between them. If in doubt, there is none.
 """
 
 from __future__ import annotations

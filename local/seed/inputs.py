@@ -32,7 +32,7 @@ class Inputs:
     def __init__(
         self, region: str, parameters: Mapping[str, str], environment: Mapping[str, str], upload: Path | None = None
     ) -> None:
-        """`upload` is the directory of an uploaded seed, which gets no access to other files or the environment."""
+        """`upload` is the directory of an uploaded seed. Such a seed cannot read other files or the environment."""
         self.used_region = ""
         self.used_variables: dict[str, str] = {}
         self.unset_variables: set[str] = set()

@@ -154,7 +154,7 @@ def _function_name(tag: str) -> str:
 def _merged(value: Any, damage: Flawed | None) -> Any:
     """Return `value` with tuples converted to lists and YAML merge keys applied.
 
-    A string that contains an unreadable character is replaced by `damage`.
+    If `damage` is given, it replaces each string that contains U+FFFD, the mark of a character that failed to decode.
     """
     if damage and isinstance(value, str) and _REPLACEMENT in value:
         return damage

@@ -275,7 +275,7 @@ def _require_free(use: PortUse, host: str, port: int, is_free: IsFree, commands:
 
 
 def _require_free_for_cache(use: PortUse, host: str, port: int, is_free: IsFree, commands: Commands) -> None:
-    """Raise CommandError if the port is busy. It cannot be replaced, because running processes already use it."""
+    """Raise CommandError if a cache node's port is busy. Running processes know this port, so no other will do."""
     if not is_free(host, port):
         raise CommandError(
             f"port {port} of cache node {use.member} is in use by another process",

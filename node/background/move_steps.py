@@ -98,7 +98,11 @@ def settled(
 
 
 def missing_from_catalog(known: Membership, partition: catalog_pb2.Partition) -> data_pb2.SettledReplicas | None:
-    """Return the voters of `known` if the catalog lost that change in a quorum-loss recovery (docs/decisions/0012)."""
+    """Return the voters to report to the catalog if its membership is older than `known`, or else None.
+
+    `known` is the newest membership that this node has seen in the catalog. The catalog can fall behind it by losing
+    changes in a recovery from quorum loss (docs/decisions/0012).
+    """
     # A recovered catalog may reuse a child's id if it lost more splits than it skipped ids. For a child, `known` may
     # therefore belong to another partition.
     if partition.parent or known.index <= partition.generation:

@@ -1,8 +1,10 @@
 """Determines which stream records have outlived their retention, even if wall clocks are wrong. Pure.
 
 Both a record's timestamp and the leader's wall clock can be wrong. A record is therefore trimmed only after this
-process has known it for the whole retention period, by its monotonic clock. For records older than the first sample,
-the timestamp is compared with the steady clock instead, but only after GRACE_S, so that a wrong clock can be corrected.
+process has known it for the whole retention period, by its monotonic clock.
+
+Records that already existed when this process began to track the stream are an exception. Their timestamps are compared
+with runtime.steady_clock, but only after GRACE_S, which leaves time for a wrong clock to be corrected.
 """
 
 from __future__ import annotations

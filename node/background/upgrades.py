@@ -34,7 +34,7 @@ def processes_behind(
 
 @dataclass(slots=True)
 class UpgradeWatch:
-    """Tracks how long this catalog leader has seen every process support a higher level."""
+    """Tracks for how long this catalog leader has seen that every process supports a higher cluster level."""
 
     complete_since: float | None = None
 

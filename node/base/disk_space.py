@@ -73,7 +73,7 @@ class DiskSpace:
         return min(IN_FLIGHT_BYTES, self.gauge.total_bytes() // 16) + 2 * self.gauge.memtable_bytes()
 
     def share_bytes(self) -> int:
-        """This node's share of the free space. Nodes that share a file system do the same work at the same time."""
+        """The free space divided among the nodes on this file system, which tend to need space at the same time."""
         return self.gauge.free_bytes() // self._sharing_nodes
 
     def spare_bytes(self) -> int:
@@ -104,8 +104,8 @@ class DiskSpace:
     def admit_snapshot(self, *, is_peer_down: bool) -> bool:
         """Whether there is enough disk space to receive a snapshot chunk.
 
-        Jobs fill a disk up to its reserve, so a snapshot may use half of the reserve. The snapshot may use more while a
-        peer is down, because a quorum may depend on this replica.
+        Background jobs may take all free space except the reserve, so a snapshot may use half of the reserve. It may
+        use more while a peer is down, because a quorum may depend on this replica.
         """
         needed_bytes = self._writing_bytes()
         if not is_peer_down:

@@ -94,7 +94,7 @@ class FilePurger:
             await self._compactor.compact(Family.META, JOB)
 
     def _purge_diagnostics(self) -> None:
-        """Delete the kept write-ahead logs and RocksDB's text logs, which can quote keys."""
+        """Delete the saved copies of write-ahead logs and RocksDB's text logs, which can contain item keys."""
         KeptLogs(self._folder).drop()
         for path in self._folder.glob("LOG.old.*"):
             path.unlink(missing_ok=True)

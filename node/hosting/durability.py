@@ -14,7 +14,7 @@ Held = TypeVar("Held")
 
 
 class Durability(Generic[Held]):
-    """Numbers the batches that contain journal writes, and holds each item until its batch is synced."""
+    """Numbers the write batches that contain journal writes, and holds back messages until their batch is synced."""
 
     def __init__(self) -> None:
         self._collecting = False

@@ -83,7 +83,9 @@ class Placement:
     def may_delete(
         self, group_id: int, membership: Membership, *, is_dismissed: bool, is_marked: bool = False, applied: int = 0
     ) -> bool:
-        """Whether an unplaced replica may be deleted. `membership` is the last in its log, `applied` its applied index.
+        """Whether this node may delete a replica that the catalog no longer places on it.
+
+        `membership` is the last membership in the replica's log, and `applied` is the replica's applied index.
 
         The replica's own log is not proof enough: the replica may have lost the entry that made it a voter, and a peer
         that has that entry might need its vote. Either a leader must dismiss the replica, or the catalog's membership

@@ -33,7 +33,7 @@ class IndexPace:
             self._behind_since = None
 
     def forget(self, size: int) -> None:
-        """Remove `size` bytes that another leader will deliver, without starting a cooldown."""
+        """Remove `size` bytes from the backlog because another leader will deliver them. This starts no cooldown."""
         self._backlog_bytes -= size
         if self._backlog_bytes < LARGE_BACKLOG_BYTES:
             self._behind_since = None

@@ -127,7 +127,7 @@ class IndexLeader:
         return may_step
 
     def release_responses(self, responses: HeldResponses, now: float) -> None:
-        """Send the held responses whose changes the targets have applied, or whose wait has timed out."""
+        """Send each held response once the target partitions have applied its index changes, or its wait times out."""
         if self._target_splits != self._state.feed_targets.splits:
             self._target_splits = self._state.feed_targets.splits
             responses.readdress(self._state.outbox)

@@ -96,7 +96,7 @@ class DeferringRecords(StreamRecords):
             self.save()
 
     def defer(self, hybrid_time: int, log_index: int, payload: bytes) -> None:
-        """Keep an entry that writes to the table as one deferred row. Hot path."""
+        """Keep a log entry that writes to the table in memory, as one stream row that is not stored yet. Hot path."""
         self._count_row(hybrid_time, len(payload))
         rows, written_bytes = self._deferred, self._written_bytes
         rows.append(_Deferred(self.newest, written_bytes, log_index, payload))

@@ -18,7 +18,10 @@ _OWN_RECORDS_ID: Final = 0
 
 
 class EncryptionMarks:
-    """A partition's marks. Each is `layout(1) is_final(1)`, under the id of a table, an index or a region outbox."""
+    """The marks that record which of a partition's tables, indexes and region outboxes are encrypted.
+
+    A mark is stored under the id of what it marks. Its value is two bytes: the layout of the rows, and `is_final`.
+    """
 
     def __init__(self, store: Store, prefix: bytes, rows_prefix: bytes) -> None:
         self._store = store

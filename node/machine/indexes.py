@@ -220,7 +220,10 @@ class IndexRecords:
             self.unfinished.add(index_id)
 
     def trim(self, prefix: bytes, trim: log_pb2.OutboxTrim) -> None:
-        """Delete the outbox records that the target has applied, key by key, as the batch cannot be scanned."""
+        """Delete the outbox records that the target partition has applied.
+
+        They are deleted key by key, because some may still be in the write batch, which cannot be scanned.
+        """
         target = trim.target
         waiting = self.outbox.get(target)
         if waiting is None:

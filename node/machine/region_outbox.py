@@ -62,7 +62,7 @@ class RegionOutbox(StreamRecords):
         self._store.put(_DATA, self._versions_head + key, version)
 
     def observe(self, clock: int, epoch: int, hybrid_time: int) -> None:
-        """Advance the outbox to a merge's `clock` and `epoch`. `hybrid_time` is the time of the merge's log entry."""
+        """Advance the outbox to the `clock` and `epoch` sent by another region, in the log entry with `hybrid_time`."""
         stored = self.stored
         if clock >= hybrid_time or epoch > stored.epoch:
             # End the open row first, because its versions were assigned from the current position.

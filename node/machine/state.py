@@ -343,7 +343,7 @@ class PartitionState:
         return self._index_records.feed_positions.get(source, 0)
 
     def waiting_change(self, target: int, sequence: int) -> bytes:
-        """A serialized IndexChange from the outbox. Raises KeyError if there is none."""
+        """Return the serialized IndexChange that waits in the outbox for `target`. Raises KeyError if there is none."""
         key = keyspace.outbox_key(self.feed_targets.founder_of(target), sequence)
         value = self._store.get(Family.OUTBOX, self._read_prefix + key)
         if value is None:

@@ -1,7 +1,7 @@
 """Runs manual RocksDB compactions in short steps, each only if its output fits on the disk.
 
-Invariant: a compaction needs space only for what it writes, not for the reserve of node.base.disk_space. It can
-therefore free space while other jobs are waiting.
+Invariant: a compaction may use the disk's reserve (node.base.disk_space), and needs space only for what it writes. It
+can therefore free space while other jobs are waiting for space.
 """
 
 from __future__ import annotations

@@ -151,7 +151,11 @@ class RocksStore(_RocksReader):
         wall_ms: Callable[[], int] = SystemClock.wall_ms,
         flush_drive: Callable[[Path], None] = flush_drive,
     ) -> None:
-        """Raises StoreError or StoreDamaged. With `allows_truncated_log`, a log that ends early only sets `cut`."""
+        """Open the store. Raises StoreError or StoreDamaged.
+
+        If the write-ahead log lacks synced writes, `allows_truncated_log` reports that in `self.cut` instead of
+        raising.
+        """
         try:
             folder.mkdir(parents=True, exist_ok=True)
         except OSError as refusal:

@@ -61,7 +61,7 @@ def floor_key(group_id: int) -> bytes:
 
 
 def known_membership_key(group_id: int) -> bytes:
-    """The META key of the newest membership seen in the catalog. It may exist without a replica."""
+    """The META key of the group's newest membership seen in the catalog. A node without a replica may have it too."""
     return b"k" + _GROUP.pack(group_id)
 
 
@@ -70,7 +70,7 @@ def rebuild_key(group_id: int) -> bytes:
 
 
 def lost_tail_key(group_id: int) -> bytes:
-    """The META key of the additional mark of a replica that lost only the tail of its log."""
+    """The META key that marks a rebuilding replica as having lost only the tail of its log, not all its data."""
     return b"c" + _GROUP.pack(group_id)
 
 

@@ -43,7 +43,10 @@ class Follower:
         self.serves_reads = serves_reads
 
     def confirms(self, leader: str, term: int) -> bool:
-        """Whether this replica follows `leader` in `term`. False while rebuilding: it may have lost a later term."""
+        """Whether this replica can confirm that it follows `leader` in `term`.
+
+        A rebuilding replica cannot, because it may have seen a later term before it lost its data.
+        """
         return self._engine.follows(leader, term) and not self._journal.is_rebuilding
 
     def _is_stale(self, leader: str, term: int, sent_at: float) -> bool:

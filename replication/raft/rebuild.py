@@ -1,7 +1,7 @@
-"""The rebuild of a replica that lost its disk: the state kept by that replica, and by the leader that grants it.
+"""The rebuild of a replica that lost its disk: the state kept by that replica, and by its leader.
 
-The replica may vote again once it has everything that a leader had at some moment after the loss. Every other voter
-must also have confirmed that leader after the loss. The protocol and its proof are in docs/decisions/0012.
+The replica may vote again once it has every entry that a leader had at some moment after the loss. After the loss,
+every other voter must also have confirmed that it follows this leader. docs/decisions/0012 has the protocol and proof.
 """
 
 from __future__ import annotations
@@ -17,7 +17,10 @@ REPORT_EVERY_S = 10.0
 
 @dataclass(frozen=True, slots=True)
 class Grant:
-    """The condition for ending a rebuild, issued by a leader of `term` that every other voter has confirmed."""
+    """A leader's statement of what a replica must have to end its rebuild.
+
+    The leader of `term` issues it once every other voter has confirmed that it follows this leader.
+    """
 
     term: int
     # The leader's last index at the grant. It covers every acknowledged entry that is or may become committed.
@@ -106,7 +109,7 @@ class RebuildRequests:
         return request.check_round
 
     def confirmed(self, member: str, check_round: int) -> None:
-        """Record that `member` followed this leader after the given round had started."""
+        """Record that `member` confirmed, in the REBUILD_CHECK round `check_round`, that it follows this leader."""
         for request in self._requests.values():
             if request.check_round <= check_round:
                 request.confirmed_by.add(member)

@@ -196,7 +196,7 @@ class SnapshotSenders:
         self._senders.pop(peer, None)
 
     def forget(self, peer: str) -> None:
-        """Abandon both the snapshot and the request of a removed member."""
+        """Stop sending a snapshot to a removed member, and discard any request that it made for a snapshot."""
         self.drop(peer)
         self.requested.discard(peer)
 

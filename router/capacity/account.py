@@ -170,7 +170,10 @@ class Account:
                 self._send(request, claims)
 
     def _next_draw(self) -> tuple[Draw, list[_Claim]]:
-        """Build the next request to the shared buckets: the waiting claims, and a stock sized for recent demand."""
+        """Build the next request for units from the shared buckets, and return it with the claims that it covers.
+
+        It requests units for each waiting claim, plus a stock of units to keep locally, sized for recent demand.
+        """
         claims, self._waiting = self._waiting, []
         demand = {key: max(self._used.get(key, 0.0), units) for key, units in (self._used | self._used_before).items()}
         is_busy = demand.get(WHOLE, 0.0) >= BUSY_UNITS_MIN and not self.is_frozen and not self._is_closed

@@ -111,7 +111,7 @@ def needed_units(units: float, is_frozen: bool) -> float:
 
 
 def draw(stored: Buckets | None, terms: Terms, request: Draw, now_ms: int) -> Grant:
-    """Refill the buckets up to now and serve a draw. `stored` is not modified."""
+    """Refill the buckets up to `now_ms`, and serve a router's request for units. `stored` is not modified."""
     buckets, rules = _refilled(stored, terms, now_ms)
     levels = _Levels(buckets, rules)
     for key, units in request.spent.items():

@@ -133,7 +133,7 @@ class RangePlan:
 def find_index(call: Call, table: TableInfo, request: dict[str, Any]) -> IndexDefinition | None:
     """Return the index that IndexName selects, or None if the request has no IndexName.
 
-    Raises ValidationException if the index cannot be read, or NeedsCatalog before a strong catalog read.
+    If the index cannot be read, raises NeedsCatalog first, and ValidationException after a strong catalog read.
     """
     name = request.get("IndexName")
     if name is None:

@@ -399,7 +399,9 @@ class _ThreadOperations(Operations):
             self.failed(call, error)
 
     def run_guarded(self, call: Call, work: Callable[[], None]) -> None:
-        """Run a later step of a call. BatchWriteItem uses the thread, because it may parse its body again."""
+        """Run a later step of a call. A BatchWriteItem step runs on the parsing thread, as it may parse the body
+        again.
+        """
         if call.target.endswith(b".BatchWriteItem"):
             self._calls.run(call, partial(super().run_guarded, call, work), may_refuse=False)
         else:

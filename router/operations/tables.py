@@ -93,7 +93,10 @@ def check_key(table: TableInfo) -> None:
 
 
 def check_access(call: Call, table: TableInfo) -> None:
-    """Raise the table's `key_error`, or first NeedsCatalog, because another router may have enabled the KMS key."""
+    """Raise the table's `key_error` if its KMS key is unusable.
+
+    Until a strong catalog read has run, raise NeedsCatalog instead, because another router may have enabled the key.
+    """
     if error := key_error(table):
         raise denied(call, error)
 

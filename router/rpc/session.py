@@ -173,8 +173,8 @@ class Session:
     def _run_held(self) -> None:
         """Start queued large reads in order, while the concurrency limit and the response buffer allow.
 
-        A response never calls this, because it can arrive while an operation is starting. The writer task calls it
-        after each frame instead.
+        The writer task calls this after each frame. The code that handles a response must not call it, because a
+        response can arrive while an operation is starting.
         """
         while self._held and self._large_reads < limits.SESSION_LARGE_READS_MAX and self.has_capacity.is_set():
             call = self._held.popleft()

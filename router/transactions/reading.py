@@ -19,7 +19,7 @@ from wire import data_pb2
 
 
 class _Read(Pending):
-    """Round one: reads and watches the items in one partition."""
+    """The first round of a read transaction in one partition, which reads the items and watches them for changes."""
 
     __slots__ = ("transaction",)
 

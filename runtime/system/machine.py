@@ -47,7 +47,7 @@ def is_clock_synchronised() -> bool | None:
 
 
 class Timer(NamedTuple):
-    """A descriptor that becomes readable once after each call of `start`, which returns 0 on success."""
+    """A one-shot timer. `start` arms it and returns 0 on success. The descriptor `handle` is readable once it fires."""
 
     handle: int
     start: Callable[[], int]

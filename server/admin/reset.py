@@ -59,7 +59,7 @@ class ResetBridge(LoopBridge):
         }
 
     def revisions(self) -> bytes:
-        """Return the `tables` in the form that a reset accepts as `kept`. Raises Refusal."""
+        """Return the revision of each user table, in the form that a reset request takes as `kept`. Raises Refusal."""
         return orjson.dumps(self._run(self._revisions()))
 
     async def _revisions(self) -> Json:

@@ -1,7 +1,7 @@
 """Every route of the admin port's API, with the permissions that it needs on a secure cluster. Pure.
 
-Invariants: a path without an entry is not served. A report that covers all tables also needs the DynamoDB actions that
-would reveal the same facts, on every table, so that a denial on one table denies the report.
+Invariants: a path without an entry is not served. Some reports reveal facts about all tables. Their caller must also be
+allowed, on every table, the DynamoDB actions that reveal the same facts. A denial on one table denies the report.
 """
 
 from __future__ import annotations

@@ -16,7 +16,10 @@ def fraction_before(key: bytes) -> float:
 
 
 def rewound(store: ObjectStore, root: str, base: Run, changes: list[Run]) -> Iterator[Version]:
-    """Yield the items of `base` as they were before `changes`, which must record each replaced item first."""
+    """Yield the items of `base` as they were before `changes`.
+
+    For each key in `changes`, the first version must be the item as it was before the key's first change.
+    """
     for key, versions in groupby(merge_runs(store, root, [*changes, base]), key=key_of):
         if record := next(versions)[2]:
             yield key, 0, record

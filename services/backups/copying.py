@@ -76,7 +76,7 @@ def _check_for_gap(base: Base, states: States) -> None:
 
 
 async def _rewind_to_opening(recording: Recording, shipper: Shipper, base: Base) -> Base:
-    """Rewind the first base to when the recording opened, because clients may restore to any time since then."""
+    """Undo the changes made during the first full copy, so that clients can restore to the start of the recording."""
     chain, opened_time = recording.chain, await recording.partitions.opened_time()
     if base.valid_time == opened_time:
         return base

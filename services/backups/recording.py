@@ -109,7 +109,10 @@ class Recording:
         return run
 
     async def write_base(self, root: str, time: int) -> Base:
-        """Build a base for a closed time from the archive alone, without reading the table. Raises Damaged."""
+        """Write a full copy of the table as of `time`, built from the archive alone. Raises Damaged.
+
+        The archive must already have every change up to `time`.
+        """
         items = Replay(await self.store(), self.chain, time).as_base()
         return Base(await self.write_run(root, items, compacts=True), time, time)
 

@@ -37,10 +37,11 @@ def _sorted_versions(rows: list[bytes]) -> Iterator[Version]:
 
 
 def reachable_time(newest: int, wall_ms: int) -> int:
-    """Return the latest hybrid time to which closing may advance the nodes' clocks, given their `newest` time.
+    """Return the latest hybrid time to which the shipper may advance the nodes' clocks.
 
-    A router's wrong clock must not move the nodes' clocks. After the wall clock is set back, hybrid time can stand
-    still for hours. The limit is then rounded up to the whole second that clients were promised as restorable.
+    This is normally the end of the millisecond of `newest`, the nodes' latest time, so that a router's wrong clock
+    cannot move them. After the wall clock is set back, though, hybrid time can stand still for hours. The result is
+    then rounded up to a whole second, because clients were told that they can restore to that second.
     """
     newest_ms = newest >> 16
     return end_of_ms(newest_ms + -newest_ms % 1000 if newest_ms > wall_ms + 1000 else newest_ms)

@@ -67,7 +67,10 @@ async def _needs_copy(recording: Recording) -> bool:
 
 
 async def _pause(recording: Recording, shipper: Shipper) -> None:
-    """Pause the recording to relieve writers. While the snapshots exist, the backup needs no later changes."""
+    """Stop recording the table's changes, which slows down writers.
+
+    The backup is copied from the partitions' snapshots of the table, and needs no later changes while those exist.
+    """
     has_begun = "copying" in recording.progress or bool(recording.chain.bases)
     if not has_begun and recording.cluster.copy.level >= PAUSES_LEVEL:
         await shipper.close_opening()

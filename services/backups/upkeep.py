@@ -94,7 +94,7 @@ def is_to_be_encrypted(cluster: Cluster, backup: Backup) -> bool:
 
 
 async def _encrypt(cluster: Cluster, lease: Lease, backup: Backup) -> None:
-    """Encrypt a backup. The objects come first, so that a manifest marked as encrypted has no plaintext runs."""
+    """Encrypt a backup's objects and then its manifest, so that the manifest never claims encryption too early."""
     job, manifest = backup.job, replace(backup.manifest, is_encrypted=True)
     store = EncryptedArchive(cluster.stores.archive, cluster.root_key, write_key=root_key_id(cluster))
     for name in await names_below(cluster, backup_root(job.id)):

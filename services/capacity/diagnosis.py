@@ -32,7 +32,7 @@ class KeyShare(NamedTuple):
 
 
 class RangePeriod(NamedTuple):
-    """The period in which a key belonged to a key range, including the seconds of the splits at either end."""
+    """The period in which a key belonged to a key range. The second of a split counts for the old and the new range."""
 
     key_range: int
     first_s: float

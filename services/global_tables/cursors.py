@@ -36,7 +36,10 @@ class Cursor:
 
 
 class Cursors:
-    """The cursors of one peer. They may include partitions that only a previous worker's partition map had."""
+    """How far each partition's writes have been sent to one peer.
+
+    The cursors are loaded from the job's progress, so they may include partitions that this worker's map lacks so far.
+    """
 
     def __init__(self, progress: Json, peer: catalog_pb2.Member) -> None:
         saved = progress.get("peers", {}).get(peer_key(peer), {}).get("cursors", {})

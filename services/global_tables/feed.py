@@ -30,7 +30,10 @@ SAMPLES_MAX: Final = 2048
 
 
 class _PositionSample(NamedTuple):
-    """When the outbox was seen to reach a position. Remote clocks advance positions, so they cannot measure lag."""
+    """A position of the outbox, and the local time at which this worker saw it.
+
+    A position is a hybrid time, but other regions' clocks can advance it, so lag is measured by these samples instead.
+    """
 
     position: int
     monotonic_s: float

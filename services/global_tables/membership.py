@@ -56,12 +56,12 @@ def heirs_of(group: pb.GlobalTable) -> list[pb.Member]:
 
 
 def has_hand_over(group: pb.GlobalTable) -> bool:
-    """Whether some member is leaving, and has to send its last writes first."""
+    """Whether a member is leaving the global table, and must first send its last writes to the other members."""
     return not group.is_strong and any(one.state == pb.MEMBER_LEAVING for one in group.members)
 
 
 def contact_step_ms(leave_wait_ms: int) -> int:
-    """Return the minimum interval between records of contact. Each record costs a catalog command."""
+    """Return the minimum interval between two updates by `record_contact`. Each update costs a catalog command."""
     return leave_wait_ms // 8
 
 

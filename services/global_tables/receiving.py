@@ -1,7 +1,9 @@
-"""Handles the calls from the peers' jobs: merges their writes, and reports whether a time has settled.
+"""Handles the calls from the other regions of a global table.
 
-Invariant: a merge carries the epoch of the same catalog version that listed its sender as a member. Partitions can
-therefore fence late writes from a removed region, however stale a router's catalog is.
+`ship` merges their writes. `settle` also reports whether this region has sent all its own writes up to a given time.
+
+Invariant: the sender's membership and the epoch that the merge carries come from the same catalog version. Partitions
+can therefore reject late writes from a removed region by their epoch, however stale a router's catalog is.
 """
 
 from __future__ import annotations
@@ -82,7 +84,7 @@ async def settle(cluster: Cluster, call: RegionCall) -> bytes:
 
 
 def members_digest(group: catalog_pb2.GlobalTable) -> bytes:
-    """Return a digest that is equal for two members if they agree on all members and their states."""
+    """Return a digest of the members and their states, so that two regions can tell whether their views agree."""
     return b" ".join(sorted(b"%x:%d" % (member.id, member.state) for member in group.members))
 
 

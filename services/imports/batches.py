@@ -1,7 +1,7 @@
 """Reads the objects under a prefix as batches of items and faults, resuming from any saved position. Blocking.
 
 Invariants: each object is read twice, first for its checksum, because damage to a compressed file may be detected only
-after it has produced wrong items. A position is valid only for the exact bytes in which it was counted.
+after it has produced wrong items. Reading resumes at a saved position only if the object's checksum is unchanged.
 """
 
 from __future__ import annotations

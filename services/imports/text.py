@@ -64,7 +64,10 @@ class Encoding(NamedTuple):
 
 
 class Text:
-    """A decoded stream with unchanged line ends. `head` is the part of `stream` already read, at least four bytes."""
+    """Decodes a byte stream into text, and leaves its line ends unchanged.
+
+    `head` holds the bytes that the caller has already read from `stream`, at least four.
+    """
 
     def __init__(self, head: bytes, stream: IO[bytes], named: Encoding) -> None:
         self.place = Place()

@@ -103,7 +103,9 @@ class Holdback:
             self.release_leftover()
 
     def release_leftover(self) -> None:
-        """In the background, end a hold that a killed router or a failed release has left behind."""
+        """In the background, release the followers that are still held after a router was killed or a release
+        failed.
+        """
         if self._releasing is None or self._releasing.done():
             self._releasing = self._tasks.start("held-followers", self._keep_releasing())
 

@@ -140,7 +140,9 @@ class JobTable:
         return jobs
 
     async def add(self, job: Job, check: Callable[[list[Job]], None] = lambda _others: None) -> None:
-        """Add a job unless its id exists. `check` sees all earlier jobs of the kind, and may raise to reject it."""
+        """Add a job unless its id exists. `check` receives the existing jobs of its kind, and may raise to reject
+        it.
+        """
         await self.create()
         async with self._waking_workers():
             for attempt in range(ADD_ATTEMPTS_MAX):

@@ -74,7 +74,9 @@ async def encryption_of_new_table(
 
 
 def authorize_new_key(cluster: Cluster, caller: Caller, key_id: str, arn: str, table_name: str) -> None:
-    """Raises AccessDeniedException unless the caller may give a table the key that `key_id` was resolved to."""
+    """Raise AccessDeniedException unless the caller may use the key `arn` for a table. `key_id` is its name as
+    given.
+    """
     if arn and key_id != AWS_MANAGED_ALIAS:
         cluster.authorizer.require_key(caller, ("kms:DescribeKey", "kms:CreateGrant", "kms:Decrypt"), arn, table_name)
 

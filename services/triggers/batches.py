@@ -138,7 +138,7 @@ class Lane:
     def records_to_discard(self, now_ms: int, horizon: int) -> tuple[list[Record], str]:
         """Return the records at the start of the batch that must be discarded, and Lambda's name for the reason.
 
-        Records before the sequence number `horizon` were trimmed after being read, so they get only one attempt.
+        The stream has since trimmed the records before sequence number `horizon`. They are discarded after one failure.
         """
         policy, batch = self._policy, self.batch()
         if 0 <= policy.retries_max < self.attempts:

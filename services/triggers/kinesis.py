@@ -35,7 +35,7 @@ _HEADERS: Final = {"Content-Type": "application/x-amz-json-1.1", "X-Amz-Target":
 
 
 async def follow_catalog(context: Context, jobs: list[Job]) -> None:
-    """Keep one job for each hidden stream of a Kinesis destination, as long as that stream is in the catalog."""
+    """Add a delivery job for each Kinesis destination's hidden stream, and remove the jobs whose stream is gone."""
     known = {job.spec["EventSourceArn"]: job for job in jobs}
     streams = context.copy.streams
     for arn, stream in streams.items():

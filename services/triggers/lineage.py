@@ -1,7 +1,7 @@
 """Decides which shards may be read, so that parents are finished before their children. Pure.
 
-A checkpoint is the first unfinished sequence number, or ENDED. Invariant: a shard's checkpoint implies that all its
-ancestors are finished. Their checkpoints are dropped, so the set does not grow with the age of the stream.
+A shard's checkpoint is its first unfinished sequence number, or ENDED. Invariant: a shard has a checkpoint only if all
+its ancestors are finished. The ancestors' checkpoints are dropped, so checkpoints do not pile up as the stream ages.
 """
 
 from __future__ import annotations

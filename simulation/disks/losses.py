@@ -51,7 +51,10 @@ class LostDisks:
             machine.lose_disk()
 
     def lose_machine(self, machine: Machine) -> None:
-        """Retire a machine unless it is the last in its zone. If data loss is allowed, usually wipe a disk too."""
+        """Shut a machine down permanently, unless it is the last in its zone.
+
+        If the run allows data loss, usually also wipe the disk of a machine in another zone.
+        """
         zone = [one for one in self._machines.values() if one.az == machine.az]
         # If two machines are lost at once, the cluster assumes an outage and replaces neither.
         if len(zone) > 1 and len(self._machines) == len(machine.founders) and self._may_lose_disk:

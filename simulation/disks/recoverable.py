@@ -38,7 +38,10 @@ def memberships_on(disks: Disks, group_id: int) -> Iterator[Membership]:
 
 
 def misses_a_move(disks: Disks, group_id: int) -> bool:
-    """Whether one of the most recent logs ends before a move that other disks record. A child may then be blocked."""
+    """Whether a replica with the group's newest log is unaware of a membership change that another disk records.
+
+    If the group was created by a split, it may then be unable to elect a leader.
+    """
     ends = {name: (log.last_term, log.last_index) for name, one in disks.items() if (log := one.logs.get(group_id))}
     known = {name: read_known_membership(disk.store, group_id).index for name, disk in disks.items()}
     return any(

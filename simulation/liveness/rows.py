@@ -164,7 +164,7 @@ def _table_work(view: ClusterSnapshot) -> Hashable:
 
 
 def _waits_for_learner(view: ClusterSnapshot, table: pb.Table) -> bool:
-    """Whether the table's purge waits for a learner to get its copy. The "move" job watches that copy."""
+    """Whether the purge of the table's plaintext waits for a learner to catch up. The "move" job checks the learner."""
     learns = any(view.group(group_id).membership.learners for group_id in view.leaders)
     return learns and table.encryption == pb.ENCRYPTION_PURGING
 

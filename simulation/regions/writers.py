@@ -1,7 +1,7 @@
 """The clients of one replica. They run from before the replica is added until after it is removed.
 
-Invariant: all regions write the same few keys at a time and then mostly leave them alone, so that later writes do not
-hide an earlier error.
+Invariant: at any moment, all regions write the same few keys. They then move on to new keys and rarely return to the
+old ones, so that a later write does not overwrite the evidence of a bug.
 """
 
 from __future__ import annotations

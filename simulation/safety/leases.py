@@ -1,4 +1,7 @@
-"""Checks that no lease is valid while a majority is free to vote, whether or not a read uses the lease."""
+"""Checks that no majority is free to elect another leader while a leader's read lease is valid.
+
+Every lease is checked, even if no read relies on it.
+"""
 
 from __future__ import annotations
 

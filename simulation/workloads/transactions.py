@@ -77,7 +77,7 @@ class Transactions(Workload):
         self._final: dict[str, list[str]] = {}
 
     async def setup(self) -> None:
-        """Create two tables, one with a local and a global index, and the initial item of the moving list."""
+        """Create a plain table and an indexed table, and put the first item of the list that moves between keys."""
         await self.make_table(PLAIN, ("k",))
         by_value = {"KeySchema": key_schema(("g", "v")), "Projection": {"ProjectionType": "KEYS_ONLY"}}
         moving = {"KeySchema": key_schema(("v",)), "Projection": {"ProjectionType": "ALL"}}

@@ -22,13 +22,16 @@ VERSIONS_COUNTED_MAX = 10_000
 
 
 class Versions(Protocol):
-    """Orders the versions of one key by numeric marks. A read is behind the versions whose mark exceeds its limit."""
+    """Orders the versions of one key by giving each version a number, its *mark*.
+
+    Each read has a *limit*. The versions whose mark exceeds the limit are newer than the version that the read saw.
+    """
 
     def phantom(self, read: Call) -> str:
         """Return why no write can have produced the value that `read` saw, or "" if one can."""
 
     def limit(self, read: Call) -> float:
-        """Return the mark above which versions are newer than the one that `read` saw."""
+        """Return the limit of `read`: a version with a higher mark is newer than the version that `read` saw."""
 
     def mark(self, call: Call) -> float | None:
         """Return the mark of the version that a call read or wrote, or None if it is unknown."""

@@ -121,7 +121,7 @@ class StreamConsumer:
         return all(are_read) and len(ready) == len(listed)
 
     def _must_wait(self, first: Json, listed: set[str]) -> bool:
-        """Whether a partition's first shard has a parent in another partition that has not been fully read."""
+        """Whether `first`, a partition's first shard, must wait until its parent shard in another partition is read."""
         parent = first.get("ParentShardId", "")
         return parent in listed and not self._is_finished(parent)
 

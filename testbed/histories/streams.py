@@ -145,7 +145,10 @@ def _old_image_problems(chain: Sequence[Change], writes: Sequence[Write]) -> Ite
 
 
 def _count_problems(chain: Sequence[Change], writes: Sequence[Write]) -> Iterator[str]:
-    """Compare the numbers of records and writes, the only check for imageless records and for blind deletes."""
+    """Check that the number of stream records fits the number of writes.
+
+    No other check covers records without images, or deletes whose response did not return the old item.
+    """
     found = Counter(change.event == "REMOVE" for change in chain)
     for removes, name in ((False, "puts and updates"), (True, "deletes")):
         possible = [one for one in writes if (one.image is None) == removes and one.outcome is not Outcome.FAILED]

@@ -101,7 +101,7 @@ def rules_of(capacity: Capacity, settings: CapacitySettings, partitions: int, pe
 
 
 def key_range_of(partition: int, key: bytes, slices: int) -> int:
-    """The number of the key range for a key in this partition. `key` starts with its hash, or is empty."""
+    """Return the number of the key range that contains `key`. `key` starts with its ring hash, or is empty."""
     return partition * SLICES_MAX + (key[_HASH_END] % slices if len(key) > _HASH_END else 0)
 
 

@@ -115,7 +115,10 @@ def changed(table: pb.Table, command: pb.ChangeTable, next_id: int) -> pb.Table 
 
 
 def with_key_problem(table: pb.Table, command: pb.SetKeyProblem) -> pb.Table | None:
-    """Apply SetKeyProblem. Returns None if the revision differs, the table has no key, or the step is not allowed."""
+    """Apply SetKeyProblem. Returns None if the revision differs or the table has no KMS key.
+
+    Also returns None if the archival would go back a stage, or would drop rows that are still needed.
+    """
     archival = command.problem.archival
     if table.revision != command.if_revision or not table.HasField("key") or archival < table.key_problem.archival:
         return None
@@ -132,7 +135,7 @@ def with_key_problem(table: pb.Table, command: pb.SetKeyProblem) -> pb.Table | N
 
 
 def _may_drop_rows(table: pb.Table) -> bool:
-    """Whether nothing reads or rewrites the rows of a table any more."""
+    """Whether an archived table's rows may be dropped: no encryption, index, stream or recording still needs them."""
     is_settled = table.encryption == pb.ENCRYPTED and has_settled_indexes(table) and not table.has_unsettled_stream
     return table.state == pb.TABLE_ACTIVE and is_settled and not table.recordings
 

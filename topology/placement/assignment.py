@@ -52,9 +52,9 @@ def score(partition: int, name: str, weight: float) -> float:
 
 
 def fair_shares(nodes: Sequence[PlacementNode], partition_count: int) -> dict[str, float]:
-    """Return the number of replicas that each node should hold, by weight and with at most one per partition and AZ.
+    """Return the number of replicas that each node should hold, in proportion to the node's weight.
 
-    Raises PlacementError with fewer than three AZs.
+    An AZ holds at most one replica of each partition. Raises PlacementError with fewer than three AZs.
     """
     weights: dict[str, float] = {}
     for node in nodes:

@@ -6,7 +6,10 @@ from h2.connection import H2Connection
 
 
 class H2State(H2Connection):
-    """An H2Connection that remembers fewer closed streams. h2's default would keep nine hours of node reports."""
+    """An H2Connection that remembers fewer closed streams.
+
+    Each node report uses a stream, and by default h2 would remember the streams of nine hours of reports.
+    """
 
     MAX_CLOSED_STREAMS = 1024
 

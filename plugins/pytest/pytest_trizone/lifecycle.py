@@ -162,7 +162,10 @@ class Lifecycle:
     def setting_up(
         self, name: str, definition: object, *, is_wanted: Callable[[], bool], is_session: bool
     ) -> Iterator[WideFixture]:
-        """Enclose a wide fixture's setup. `is_wanted` returns whether a test that uses the cluster also uses it."""
+        """Wrap the setup of a fixture with class, module, package or session scope.
+
+        `is_wanted` returns whether any test uses both this fixture and the cluster.
+        """
         fixture = WideFixture(name, definition, self._test.uses_cluster or (is_wanted() and self._has_options()))
         self._restore_environment()
         if self._setting_up:

@@ -56,7 +56,10 @@ def _lifecycle(config: pytest.Config) -> Lifecycle:
 
 @pytest.hookimpl(trylast=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Start the test after its fixtures. Hooks already has this hook, and pluggy 0.13 has no `specname`."""
+    """Start the test after its fixtures are set up.
+
+    This is not a method of Hooks, which already has one of this name. pluggy 0.13 has no `specname` to add a second.
+    """
     __tracebackhide__ = True
     lifecycle = _lifecycle(item.config)
     lifecycle.start_test()

@@ -70,7 +70,10 @@ class Scopes:
         return self._state in (_State.RESET, _State.EXTENDED)
 
     def can_tear_down(self, fixture: WideFixture) -> bool:
-        """Whether the fixture can be torn down without a reset: it has no layer, or no test has run since the reset."""
+        """Whether the fixture can be torn down without resetting the cluster first.
+
+        It can if its setup changed nothing in the cluster, or if no test has run since the last reset.
+        """
         return self._state is not _State.UNKNOWN or all(owner is not fixture for owner, _ in self._layers)
 
     def note_reset(self) -> None:

@@ -34,7 +34,7 @@ class BoundStatement:
 
 
 class Permit:
-    """The authorization of one statement, valid for one catalog version and one read of a SELECT.
+    """The authorization of one statement. It is renewed when the catalog changes, and for each read of a SELECT.
 
     A statement runs as native operations, which look up its table again and may find that it has been replaced.
     """

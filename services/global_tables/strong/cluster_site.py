@@ -81,7 +81,10 @@ class ClusterSite:
         return self._cluster.clock.monotonic()
 
     def timeout_s(self) -> float:
-        """Return half the operation timeout, plus time for injected delays. The other half is for a second proposer."""
+        """Return half the operation timeout, plus time for the delays injected between regions.
+
+        The other half is left for a second proposer to take over if the first does not respond.
+        """
         patience_ms = self._cluster.settings.timeouts.operation_ms / 2
         if links := self._cluster.copy.region_links:
             pairs = combinations([member.region for member in self._members], 2)

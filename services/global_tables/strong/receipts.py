@@ -1,7 +1,8 @@
 """Tracks the request ids in a journal's recent entries, so that a write in doubt can be retried safely. Pure.
 
-Invariants: every entry records which earlier receipts were evicted (`forgotten`), so the next proposer can tell what to
-read. A timestamp is compared only with timestamps from the same region.
+The request ids of one entry are its *receipt*. Old receipts are evicted. Invariants: every entry records how far
+eviction has got (`forgotten`), so the next proposer knows which entries to read to rebuild the remaining receipts. A
+timestamp is compared only with timestamps from the same region.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Checks that time to live deletes every expired item in every region, and no other item.
 
-A region may delete an item based on its own copy of the expiry time, although another region has just extended it. So
-an item counts as wrongly deleted only if no region's stream shows its expiry, or if the expired image was not yet due.
+A region may delete an item based on its own copy of the expiry time, although another region has just extended it. So a
+deletion is wrong only if no region's stream shows it as an expiry, or if the deleted version had not expired yet.
 """
 
 from __future__ import annotations

@@ -156,6 +156,9 @@ def _preference(trial: Trial) -> tuple[bool, int]:
 
 
 def _choose(ways: Mapping[tuple[str, ...], list[Trial]]) -> list[Trial]:
-    """Order trials so that distinct call paths come before repeats, since one function can serve many callers."""
+    """Order trials so that every call path gets one trial before any path gets a second.
+
+    `ways` holds the trials by call path. Paths matter because one function can send requests for many callers.
+    """
     ranked = [(rank, trial) for similar in ways.values() for rank, trial in enumerate(similar)]
     return [trial for _, trial in sorted(ranked, key=lambda one: (one[0], _preference(one[1])))]
