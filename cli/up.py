@@ -258,7 +258,7 @@ def down(data: DataOption = DEFAULT_FOLDER) -> None:
 
 
 def _stop_supervisor(holder: ProcessRecord, clusters: list[ClusterSettings]) -> None:
-    """Signal the foreground `up` to stop its own cluster, so that it also exits cleanly, and wait for it."""
+    """Stop a foreground `trizone up` and wait for it. It stops its cluster itself, so that it also exits cleanly."""
     send(holder, signal.SIGTERM)
     # `up` stops the routers and then the nodes, and each step can take the full drain time.
     timeout_s = sum(2 * settings.timeouts.drain_ms / 1000 + SUPERVISOR_MARGIN_S for settings in clusters)

@@ -75,7 +75,7 @@ class MemoryListStore:
 
 
 class StoredLists:
-    """A ListStore of inactive records in the jobs table, which is encrypted whenever any table is."""
+    """A ListStore that keeps each list as an inactive job. The jobs table is encrypted whenever any table is."""
 
     def __init__(self, jobs: JobTable, client: LocalClient) -> None:
         self._jobs = jobs

@@ -1,4 +1,4 @@
-"""Temporarily overrides constants of the production code with the values of a seed."""
+"""Temporarily overrides constants of the production code with the values chosen for a simulation seed."""
 
 from __future__ import annotations
 

@@ -121,7 +121,10 @@ class Session:
         return list(chosen)
 
     def partition(self, key: str) -> int:
-        """Return a key's initial partition. If the hash is secret, only keys from `choose_keys` map correctly."""
+        """Return the initial partition of a key.
+
+        If the table hashes its keys with a secret, the result is correct only for keys from `choose_keys`.
+        """
         known = self._partition_of.get(key)
         if known is None:
             known = self._partition_of[key] = self._chosen.get(key) or partition_of_key(key, self.partitions)

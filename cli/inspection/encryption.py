@@ -83,7 +83,7 @@ def _status(folder: ClusterFolder, settings: ClusterSettings) -> EncryptionStatu
 
 
 def _store_findings(folder: ClusterFolder, settings: ClusterSettings) -> Iterator[DoctorFinding]:
-    """Report the stopped nodes whose own key file is missing or was altered."""
+    """Report the stopped nodes whose store cannot be decrypted, because the node's key file is missing or altered."""
     for node in local_nodes(settings):
         try:
             with open_node_store(folder.path, node.id, on_damage=ignore_damage):

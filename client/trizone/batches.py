@@ -23,7 +23,8 @@ AT_ONCE_MAX = 256
 class ThrottledBatch:
     """Retries the throttled operations of one batch for as long as the batch makes progress.
 
-    A call's own timeout is not enough, because it competes with the rest of the batch for the table's capacity.
+    The timeout of a single operation would be too short, because each operation competes with the rest of the batch for
+    the table's capacity.
     """
 
     def __init__(self, timeout_s: float) -> None:

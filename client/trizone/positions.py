@@ -25,9 +25,10 @@ _CHECKPOINT_VERSION = 1
 
 
 def number_of_iterator(iterator: str) -> int:
-    """Return the first sequence number of the row that an iterator points to.
+    """Decode a shard iterator, and return the first sequence number at its position in the stream.
 
-    DynamoDB's API returns no sequence number for LATEST, so without this an idle shard could have no checkpoint.
+    DynamoDB's API returns no sequence number for a LATEST iterator, so this is the only way to get a checkpoint for an
+    idle shard.
     """
     _, version, state = iterator.rsplit("|", 2)
     if version != _ITERATOR_VERSION:

@@ -138,9 +138,10 @@ class CacheNode:
 
     @asynccontextmanager
     async def writing(self, keys: Sequence[bytes]) -> AsyncIterator[Writing]:
-        """Enclose one write to the table. A DynamoError from the block, except a 500, must mean that nothing changed.
+        """A context manager around one write to the table, which keeps the caches consistent with that write.
 
-        Raises a 503 before the block if there is no leader, and a 500 after it if the caches cannot be corrected.
+        The block may raise a DynamoError other than a 500 only if the write changed nothing. Entering raises a 503 if
+        there is no leader. Leaving raises a 500 if the caches cannot be corrected.
         """
         ticket = await self._begin_write(keys, self._now_s() + WRITE_WAIT_S)
         if ticket is None:

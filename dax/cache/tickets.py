@@ -34,7 +34,10 @@ class Tickets:
         self._flushes = 0
 
     def issue(self, keys: Iterable[bytes], *, is_write: bool, doubted: Container[bytes] = ()) -> Ticket:
-        """Issue a ticket. It is never clean for `doubted` keys, because an earlier write may still change them."""
+        """Issue a ticket for a read or a write of `keys`.
+
+        An earlier write may still change the `doubted` keys, so the ticket never allows their values to be cached.
+        """
         writes_begun = {}
         for key in dict.fromkeys(keys):
             state = self._keys.setdefault(key, _Key())

@@ -77,7 +77,10 @@ class Tables(Protocol):
         ...
 
     async def update_returning_item(self, call: TableCall) -> Json:
-        """Run a checked UpdateItem with ReturnValues ALL_NEW if possible, but authorize the original request."""
+        """Run a checked UpdateItem, with its ReturnValues changed to ALL_NEW if possible.
+
+        Authorization is always based on the original request.
+        """
         ...
 
     async def load(self, keys: Sequence[ItemKey], *, is_strong: bool) -> dict[bytes, Item | None]:

@@ -83,9 +83,11 @@ class Cancellation:
 def error_reply(
     error: DynamoError, *, request_id: str, user_agent: str, is_write: bool, reasons: bytes | None = None
 ) -> bytes:
-    """The reply for an error. Without `reasons`, a cancelled transaction reports its reasons but no items.
+    """Encode the reply for an error.
 
-    The protocol has no place for the item of a failed condition outside a transaction, and no way to ask for it.
+    `reasons` holds the encoded reasons and items of a cancelled transaction. Without it, the reasons are taken from
+    `error` and have no items. Outside a transaction, the protocol can neither request nor return the item of a failed
+    condition.
     """
     codes = _error_codes(error, user_agent=user_agent, is_write=is_write)
     # The Python client retries status 500 regardless of the codes, and could then apply an update twice.

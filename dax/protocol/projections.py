@@ -50,9 +50,10 @@ class Projection:
 
 
 def _leaves(node: _Node, value: AttributeValue) -> _Leaves | None:
-    """Return the parts of `value` with their path positions, or None if the paths below `node` cannot select it.
+    """Split `value` into the parts that the paths below `node` select, each with the position of its path.
 
-    An empty map or list can be selected only by a path that ends at it.
+    Returns None if those paths cannot have produced `value`. An empty map or list can be selected only by a path that
+    ends at it.
     """
     if node.position >= 0:
         return [(node.position, value)]

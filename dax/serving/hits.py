@@ -75,7 +75,10 @@ class HitPath:
         self._catalog = None
 
     def reply_to_bytes(self, data: bytes, now_s: float) -> bytes | None:
-        """Return the reply if `data` is exactly one permitted hit. A read nearly always holds one request. Hot path."""
+        """Return the reply if `data` is exactly one GetItem that is permitted and cached, otherwise None. Hot path.
+
+        `data` comes from one socket read, which nearly always holds exactly one request.
+        """
         return self._reply(data, _GET_ITEM_START_BYTES, now_s) if data.startswith(_GET_ITEM_START) else None
 
     def reply(self, frame: Frame, now_s: float) -> bytes | None:

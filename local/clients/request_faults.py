@@ -17,7 +17,7 @@ from runtime.json_type import Json
 
 
 def _marker(cluster: RouterApis) -> Path:
-    """Return the file that exists if a rule may be set. Checking for it is cheaper than querying the routers."""
+    """Return the marker file that exists while routers may have a rule. Checking it is cheaper than asking them."""
     return cluster.folder.run_path / "request-faults"
 
 

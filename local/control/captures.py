@@ -50,7 +50,10 @@ class Captures:
         return entry[1]
 
     def watch(self, region: str, faults: frozenset[int], *, seed: Seed | None, is_reset: bool) -> None:
-        """Start recording a layer. With `is_reset`, the items are taken from `seed` instead of being scanned."""
+        """Remember the tables' current contents, against which the next layer is computed.
+
+        `is_reset` means that the cluster was just reset to `seed`, so the items are taken from `seed` without a scan.
+        """
         region, seed, position = self._actual(region), seed or _NO_SEED, self._positions()
         self._position, earlier = [], self._position
         if faults:

@@ -107,7 +107,10 @@ class ControlledCluster:
                 operator.tune(catalog_pb2.REPLICA_DELAY_MS, None)
 
     def await_catalog(self) -> None:
-        """Wait until all nodes have the newest catalog. A node forwards it to routers before any later response."""
+        """Wait until all nodes have the newest catalog.
+
+        Routers need no separate wait, because a node sends them the new catalog before any later response.
+        """
         version = max((status.catalog_version for status in self.snapshot().statuses.values()), default=0)
         self._waiter.until(lambda: self.snapshot().missing_catalog(version))
 

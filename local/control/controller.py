@@ -227,7 +227,7 @@ class Controller:
         return result
 
     def poll(self) -> None:
-        """Run the armed failover if a write has arrived. No client is waiting, so errors are kept for `heal`."""
+        """Run the armed failover if a write has arrived. No client awaits the result, so `heal` reports any error."""
         if self._failover is not None:
             number, failover = self._failover
             try:

@@ -340,7 +340,10 @@ class ClusterFolder:
             ) from error
 
     def own_settings(self) -> ClusterSettings:
-        """Return the stored settings as input for another `up`: with the requested ports, without one-run options."""
+        """Return the stored settings as input for another `up`.
+
+        Ports have their requested values, and fault injection is off if it was enabled only for the last run.
+        """
         settings = with_ports(self.founding_settings(), {name: use.asked for name, use in self._ports().items()})
         if self._one_run_path.exists():
             settings = settings.model_copy(update={"fault_injection": FaultInjectionSettings()})

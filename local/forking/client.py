@@ -115,7 +115,10 @@ class ForkServer:
         *,
         die_with_parent: bool,
     ) -> ForkedProcess | None:
-        """Fork a process that runs a `member_command` once released. Returns None if no fork server is running."""
+        """Fork a process that waits to be released, and then runs `command`, which comes from `member_command`.
+
+        Returns None if no fork server is running.
+        """
         if not FORK_IS_SAFE:
             return None
         request = {

@@ -191,7 +191,10 @@ def _is_second_cluster(wanted: ClusterSettings, previous: PreviousRun | None, ht
 
 
 def _candidates(use: PortUse, known: PortUse | None, *, keeps: bool) -> tuple[int, ...]:
-    """Return the ports to try before choosing a new one. The requested port comes first, unless `keeps` is set."""
+    """Return the ports to try before choosing a new one. `known` is the port's assignment in the previous run.
+
+    With `keeps`, the previously assigned port is kept. Otherwise the requested port is tried first.
+    """
     if known is None or known.asked != use.asked:
         return (use.asked,)
     return (known.given,) if keeps else (use.asked, known.given)
@@ -290,7 +293,10 @@ def _hosts(settings: ClusterSettings) -> dict[str, str]:
 
 
 def _check_unique(wanted: ClusterSettings, ports: Mapping[str, PortUse]) -> None:
-    """Raise CommandError if two ports collide. A stored, a configured and a chosen port may be equal."""
+    """Raise CommandError if two ports on one host have the same number.
+
+    This can happen because the ports have three sources: the previous run, the settings and automatic choice.
+    """
     hosts = _hosts(wanted)
     seen: dict[tuple[str, int], str] = {}
     for name, use in ports.items():

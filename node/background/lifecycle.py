@@ -150,8 +150,9 @@ def add_progress(
 def has_changes(report: data_pb2.NodeReport, last: data_pb2.NodeReport) -> bool:
     """Whether `report` differs from `last` enough to be sent.
 
-    Routers' catalog versions are ignored, because routers send them to the catalog's leader directly. The exception is
-    a router that is ahead of this node: the response to a report brings the newer catalog.
+    A change in a router's catalog version is normally ignored, because routers send their versions to the catalog's
+    leader directly. It does count if a router has a newer catalog than this node, because the response to the report
+    will bring this node that catalog.
     """
     is_behind = any(router.catalog_version > report.catalog_version for router in report.routers)
     return (is_behind and report != last) or _without_router_versions(report) != _without_router_versions(last)

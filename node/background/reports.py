@@ -56,7 +56,10 @@ class ReportSender:
         return False
 
     def _candidates(self, known: list[str]) -> list[str]:
-        """Return the likely catalog leaders, then one other node, which rotates after each failed search."""
+        """Return the nodes to try as the catalog's leader: first the likely ones, then one of the remaining nodes.
+
+        Each failed search moves on to a different remaining node.
+        """
         host = self._host
         group = host.replicas.groups.get(CATALOG_PARTITION)
         record = find(host.catalog, CATALOG_PARTITION) if host.catalog is not None else None

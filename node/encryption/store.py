@@ -164,7 +164,10 @@ class EncryptedStore(DecryptingReader):
         self.to_rewrite = dict.fromkeys(self._next_areas, b"")
 
     def request_step(self, ended: Callable[[], None]) -> None:
-        """Rewrite some rows right after the next batch is written, when no newer value of a row can be pending."""
+        """Request that some rows are re-encrypted right after the next write batch, and that `ended` is then called.
+
+        At that moment no row has a newer value waiting in the batch.
+        """
         self._step_ended = ended
 
     def _rewrite_step(self, cipher: RowCipher) -> None:

@@ -1,6 +1,7 @@
 """Reads one page of a table's stored rows, undecoded, for the archive or for another region.
 
-Invariant: a base page carries the time of the state that it was read from, so readers never mistake it for older data.
+Invariant: a page for the archive (a base page) carries the time of the table state that it was read from, so the reader
+never mistakes its rows for an older state.
 """
 
 from __future__ import annotations

@@ -194,7 +194,10 @@ def _update(
 
 
 def _literal_names(update: Update, bindings: Bindings) -> frozenset[str]:
-    """Return the top-level attributes whose new type the request fixes: by ADD, or SET to a value or arithmetic."""
+    """Return the top-level attributes whose new type is known from the request alone.
+
+    These are the attributes that the update changes with ADD, or SETs to a :value or to the result of arithmetic.
+    """
     names: set[str] = set()
     for node in update.nodes:
         elements = node.path.elements

@@ -56,7 +56,10 @@ class ReplicaManager:
         self._routers.replica_deleted(replica)
 
     def publish_catalog(self) -> bool:
-        """Pass a changed catalog to replicas and routers. Return True if a turn must then store or delete something."""
+        """Pass a changed catalog to the replicas and routers.
+
+        Returns True if the change requires something to be stored or deleted, so that the caller must schedule a turn.
+        """
         self.catalog.has_changed = False
         catalog, needs_turn = self.catalog.newest(), False
         if catalog is not None:

@@ -58,7 +58,10 @@ class HeldResponses:
             one.needed = needed[one.index]
 
     def release(self, now: float, wait_s: float, applied_by: Callable[[int], int]) -> None:
-        """Send the responses that are ready or timed out. `applied_by` returns a target's last applied sequence."""
+        """Send the held responses whose index changes are applied, or whose wait has timed out.
+
+        `applied_by` takes a target partition, and returns the sequence number of the last change that it has applied.
+        """
         held, self._held = self._held, deque()
         for one in held:
             one.until = min(one.until, now + wait_s)

@@ -177,7 +177,10 @@ class WriteQueue:
         writes.append((session, operation, size))
 
     def count(self) -> None:
-        """Update the node's budget from `held_bytes`. Called for entries and large writes, not for each small write."""
+        """Charge the change in `held_bytes` since the last call to the node's memory budget.
+
+        This is called for each log entry and each large write, but not for each small write.
+        """
         self._node.take(self.held_bytes - self._counted_bytes)
         self._counted_bytes = self.held_bytes
 

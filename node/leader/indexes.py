@@ -259,7 +259,10 @@ class IndexLeader:
         )
 
     def _retry_steps(self, now: float) -> bool:
-        """Set the retry time of newly postponed steps, and release one step whose backoff is over. True if one was."""
+        """Allow one postponed backfill step to run again if its backoff is over, and return whether there was one.
+
+        Newly postponed steps get their retry time here.
+        """
         for index_id, at in list(self._retry_at.items()):
             if at == math.inf:
                 doubled = STEP_RETRY_MIN_S * 2 ** min(self._failures.get(index_id, 1) - 1, 16)

@@ -160,7 +160,10 @@ class Leadership:
         return self.pending.in_flight.keys().isdisjoint(self._context.transactions.locks.watched_by(read_id))
 
     def respond_to_watch(self, session: RouterSession, operation: data_pb2.Operation) -> None:
-        """Serve a read's second round. Leadership must be confirmed, and no watched key may be in flight."""
+        """Respond to the second round of a transactional read: report whether its watched keys are unchanged.
+
+        The caller must have confirmed leadership, and checked that no watched key has a write in flight.
+        """
         is_unchanged = self._context.transactions.locks.end_watch(operation.key, operation.issued_at)
         session.respond(operation.id, data_pb2.OK if is_unchanged else data_pb2.TRANSACTION_CONFLICT)
 

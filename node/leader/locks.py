@@ -88,7 +88,10 @@ class Locks:
         return self._watches.get(read_id, (0, []))[1]
 
     def end_watch(self, read_id: bytes, time: int) -> bool:
-        """End a watch. Returns whether it began at `time`, as returned by `watch`, and none of its keys has changed."""
+        """Stop watching the keys of a transactional read.
+
+        Returns True if none of the keys has changed, and `time` is the start time that `watch` returned.
+        """
         since, keys = self._watches.get(read_id, (0, []))
         if keys:
             self._end_watch(read_id)

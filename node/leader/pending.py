@@ -53,7 +53,7 @@ class Draft:
         return self._sizes[key] if key in self._sizes else self._pending.newest(key)
 
     def collection_bytes(self, index_id: int, key: bytes) -> int:
-        """Return the size of an item collection from the hidden index `index_id`."""
+        """Return the size of an item collection, as recorded in the hidden index `index_id`."""
         return collection_bytes(self.newest(keyspace.item_key(index_id, key)))
 
     def add(self, effects: Effects) -> None:

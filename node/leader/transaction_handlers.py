@@ -76,7 +76,10 @@ def handle_transact(
 def handle_transaction_end(
     context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
-    """Handle TRANSACTION_END: commit, or abort if the time is 0. An abort before the vote logs a no vote."""
+    """Handle TRANSACTION_END: commit at the time in `operation.issued_at`, or abort if that time is 0.
+
+    If an abort arrives before this partition has voted, the partition logs a no vote.
+    """
     transactions, transaction_id, time = context.transactions, operation.key, operation.issued_at
     vote = transactions.open.get(transaction_id)
     if vote is None:

@@ -1,7 +1,7 @@
-"""The versions of log entries, and what can be derived from an entry alone. Pure.
+"""The format versions of log entries, and what can be derived from an entry alone. Pure.
 
-Used by the leader, which writes entries, and by node.machine, which applies them. Each version exists because an older
-program would misread the entry instead of rejecting it.
+Used by the leader, which writes entries, and by node.machine, which applies them. A new version is added whenever an
+older program would misread a new kind of entry. The older program then rejects the entry instead.
 """
 
 from __future__ import annotations

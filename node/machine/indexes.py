@@ -91,7 +91,10 @@ class IndexRecords:
         waiting.append(record)
 
     def split_target(self, prefix: bytes, split: log_pb2.TargetSplit) -> None:
-        """Divide a target's queue among the target and its children. The stored records keep their keys."""
+        """Handle the split of a target partition: divide its queued index changes between it and its children.
+
+        The stored outbox records keep their keys.
+        """
         if self.targets.learn(split):
             self._store.put(_DATA, prefix + keyspace.target_split_key(split.target), split.SerializeToString())
             for record in self.outbox.pop(split.target, deque()):

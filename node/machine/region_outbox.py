@@ -75,7 +75,7 @@ class RegionOutbox(StreamRecords):
     def forget(self, horizon: int) -> None:
         """Delete the item versions with a time up to `horizon`, scanning at most VERSIONS_PER_STEP per call.
 
-        This scans the store, so the write batch must have been written.
+        This scans the store, so the caller must write the pending write batch first.
         """
         stored, head = self.stored, self._versions_head
         if horizon > stored.horizon:

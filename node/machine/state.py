@@ -44,7 +44,9 @@ class Births(Protocol):
     """Creates the Raft groups of a partition's children on this node (node.hosting.child_replicas)."""
 
     def begin(self, parent_id: int, split: log_pb2.Split) -> bool:
-        """Add the start of the child's log to the batch. Returns False if this node does not create the child."""
+        """Add the start of the child partition's log to the write batch. False if this node does not create the
+        child.
+        """
         ...
 
     def finish(self, parent_id: int, split: log_pb2.Split) -> None:
@@ -168,9 +170,9 @@ class PartitionState:
         return result
 
     def _finish_drop(self, table_id: int) -> None:
-        """Delete a dropped table's whole key range once all partitions that share the prefix have dropped it.
+        """Delete a dropped table's whole key range, once every partition with the same rows prefix has dropped it.
 
-        Only this ends the table's encryption area (node.encryption.store).
+        The table's encryption area (node.encryption.store) is removed only by this deletion of the whole range.
         """
         prefix = self.lineage.rows_prefix
         done = {state.group_id for state in self.sharing_batch() if table_id in state.dropped_tables}

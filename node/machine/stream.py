@@ -158,7 +158,7 @@ class StreamRecords:
         self.stored.gap_end = self.stored.gap_end or _NEVER
 
     def resume(self, hybrid_time: int) -> None:
-        """Resume recording. A pause request that arrives later has no effect."""
+        """Resume recording. From now on `pause` has no effect, even if the stream was never paused."""
         if self.stored.gap_end in (0, _NEVER):
             self.stored.gap_end = hybrid_time
 

@@ -124,7 +124,10 @@ async def check_first_start(settings: ClusterSettings, node_id: str, cluster_id:
 
 
 async def check_restart(settings: ClusterSettings, node_id: str, cluster_id: str, store: StoreReader) -> None:
-    """Raise DataMismatch if the other founders run a different cluster, whose routers must not see this data."""
+    """Raise DataMismatch if the other founding nodes now run a different cluster than the one in `store`.
+
+    The routers of that cluster must not see this node's data.
+    """
     if known := stored_directories(store):
         for status in await _founder_statuses(settings, node_id, cluster_id, RESTART_TIMEOUT_S):
             if differing := _differing(known, status.first_directories):

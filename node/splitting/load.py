@@ -72,7 +72,7 @@ class LoadMeter:
             self.countdown += self._random.randrange(1, 2 * self._stride)
 
     def _describe(self, operation: data_pb2.Operation) -> tuple[int, bytes, int]:
-        """Return the partition and key of a random item of an operation, and the number of its items."""
+        """Pick a random item of an operation. Return its partition, its key, and the operation's number of items."""
         kind, partition = operation.kind, operation.partition
         if kind in KEYED:
             return partition, operation.key, 1

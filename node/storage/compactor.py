@@ -34,7 +34,10 @@ def table_bytes(store: RocksStore, *families: Family) -> int:
 
 
 def memtable_bytes(store: RocksStore) -> int:
-    """Return the memtables' size. It is capped at the bytes written, as RocksDB counts 1 MiB for a first row."""
+    """Return the size of the memtables, but no more than the bytes written so far.
+
+    The cap is needed because RocksDB reports 1 MiB as soon as a memtable has one row.
+    """
     counted_bytes = sum(int(store.property_text(one, "cur-size-all-mem-tables") or 0) for one in Family)
     return min(counted_bytes, store.written_bytes)
 
@@ -114,7 +117,10 @@ class Compactor:
         return memtable_bytes(self._store) + MARGIN_BYTES
 
     async def _output_bytes(self, family: Family) -> int:
-        """Estimate the most that a step can write. New SST files span all keys, so any step may rewrite every file."""
+        """Estimate the most bytes that one compaction step can write.
+
+        New SST files span all keys, so any step may have to rewrite every file.
+        """
         input_bytes = min(table_bytes(self._store, family), COMPACTION_BYTES_MAX)
         available_bytes, began_at = self._space.share_bytes() - self._flush_bytes(), self._monotonic()
         if not 0 < available_bytes < input_bytes or began_at < self._measure_at[family]:

@@ -39,7 +39,10 @@ def span(head: bytes, first_hash: bytes, end: bytes) -> tuple[bytes, bytes]:
 
 
 def heads_in(scan: FrozenScan, section: Section) -> Iterator[bytes]:
-    """Yield each head in the section that has rows of any partition, using one seek per head."""
+    """Yield each distinct head (the part of a key before its ring hash) in the section, using one seek per head.
+
+    The rows of all partitions are considered.
+    """
     position = section.start
     while (first := next(scan(position, section.end), None)) is not None:
         head = first[0][: section.head_bytes]

@@ -33,7 +33,8 @@ def mark_rebuilding(store: Store, groups: Iterable[int], nonce: int) -> None:
 def mark_lost_tail(store: Store, groups: Iterable[int], stored: Container[int], nonce: int) -> None:
     """Mark `groups` for rebuild in a store that lost its latest writes.
 
-    Groups in `stored` still have an older state. They also get the lost-tail mark, unless they await a full rebuild.
+    `stored` lists the groups of which the store still has an older state. These also get the lost-tail mark, except for
+    those that were already marked for a full rebuild.
     """
     for group_id in groups:
         if group_id in stored and (read_mark(store, group_id) is None or has_lost_tail_mark(store, group_id)):

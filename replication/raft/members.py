@@ -91,7 +91,11 @@ class Members:
             self.send(node, Message(Kind.MEMBER_QUERY, self._engine.term))
 
     def on_not_a_member(self, message: Message) -> None:
-        """Set `is_dismissed`, unless the response is a delayed one from before this replica's membership entry."""
+        """Handle a leader's response that this replica is not a member, by setting `is_dismissed`.
+
+        A delayed response is ignored: the leader's term and commit index must be later than those of this replica's
+        latest membership entry.
+        """
         journal = self._parts.journal
         index = max(journal.membership.index, journal.first_index)
         if (message.term, message.index) > (journal.term_at(index), index):

@@ -63,9 +63,10 @@ class Rebuild:
         self._grant = grant
 
     def complete_index(self, term: int, applied_index: int) -> int | None:
-        """The index up to which the log matches the leader's, or None if the grant is not satisfied yet.
+        """Return the index up to which the log matches the leader's, if the rebuild can end now. Otherwise None.
 
-        A grant is valid only in its own term, because another leader's log may end before the granted index.
+        The rebuild can end once the replica has reached the indexes in the leader's grant. A grant is valid only in its
+        own term, because another leader's log may end before the granted index.
         """
         grant = self._grant
         if grant is None or grant.term != term or self._matched_term != term:

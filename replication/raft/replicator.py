@@ -136,9 +136,10 @@ class Replicator:
 
     # ------------------------------------------------------------------ appends
     def ship(self, share: ShareAppend | None, *, may_hold: bool) -> None:
-        """Send the new entries and commits.
+        """Send the new entries and commits to the followers.
 
-        With `may_hold`, a follower that no commit or router needs gets its entries once per heartbeat interval.
+        With `may_hold`, a follower gets its entries only once per heartbeat interval, unless its acknowledgement is
+        needed to commit them or routers read from it.
         """
         parts, journal, now = self._parts, self._journal, self._parts.monotonic()
         if self.heartbeat_due > now + parts.settings.heartbeat_s:

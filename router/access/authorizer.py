@@ -1,8 +1,10 @@
 """Decides whether a caller has the permissions that a request needs, and adds those needs to a policy recording.
 
-Called on the event loop, and from the threads of large requests and of the console. Invariants: a strong catalog read
-precedes every denial, and every decision on a table or stream that is missing from the catalog copy. A decision's cache
-key includes everything in the request that can affect it, and the entry is valid for one catalog version.
+Called on the event loop, and from the threads of large requests and of the console. Invariants:
+- A request is denied only after a strong catalog read.
+- If a table or stream is missing from the catalog copy, any decision on it also waits for a strong catalog read.
+- A decision's cache key includes everything in the request that can affect the decision. A cached decision is valid for
+  one catalog version.
 """
 
 from __future__ import annotations

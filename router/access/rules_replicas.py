@@ -60,7 +60,10 @@ def _shared_setting(scope: Scope, request: Json) -> Iterator[Requirement]:
 
 
 def _update_table(scope: Scope, request: Json) -> Iterator[Requirement]:
-    """Yield UpdateTable's permissions. Replacing a KMS key needs access to it, so its policy cannot be bypassed."""
+    """Yield the permissions that UpdateTable needs.
+
+    Replacing a table's KMS key also needs access to the current key. Otherwise a caller could bypass that key's policy.
+    """
     source = scope.target(request["TableName"])
     for arn in [source.arn] if _UNSHARED_MEMBERS.issuperset(request) else _replica_arns(source):
         yield Requirement(scope.action, arn, uses_items=bool(request.get("SSESpecification")))

@@ -1,7 +1,8 @@
 """The token buckets that all routers share for the reads or the writes of one table or global index. Pure.
 
-In a single draw, a router reports its consumption, has its waiting requests admitted or throttled, and takes a stock of
-units for the requests that it expects next. Invariant: every unit that a router grants was taken from the buckets.
+A router accesses the buckets in one step, called a draw. The draw reports what the router has consumed, admits or
+throttles the router's waiting requests, and takes a stock of units for the requests that the router expects next.
+Invariant: every unit that a router grants was taken from the buckets.
 """
 
 from __future__ import annotations

@@ -1,13 +1,14 @@
 """Decides whether queued operations are sent now, or held to join the next batch. Pure.
 
-A frame costs a node as much as ten operations: each separate frame causes its own turn, append to both followers and
-sync. Closed-loop clients therefore do best when they are served together. Operations are held until at least as many
-are queued as are in flight, and are then sent to all nodes at once. If the nodes share a few cores, they cannot process
-two batches concurrently, so writes also wait until the router has read all its input.
+One frame costs a node as much as ten operations, because each frame causes its own turn, its own append to both
+followers, and its own sync. Clients that wait for each response before their next request therefore do best when they
+are served together. Operations are held until at least as many are queued as are in flight, and are then sent to all
+nodes at once. If the nodes share a few cores, they cannot process two batches concurrently, so writes also wait until
+the router has read all its input.
 
-Invariants: with few operations in flight none is held, so a single client never waits for a batch. No operation is held
-longer than the recent turnaround time or HOLD_S_MAX. Operations on a silent stream do not count as in flight, nor do
-the slow pages of Query and Scan.
+Invariants: while few operations are in flight, no operation is held, so a single client never waits for a batch. No
+operation is held longer than the recent turnaround time or HOLD_S_MAX. Operations on a silent stream do not count as in
+flight, nor do the slow pages of Query and Scan.
 """
 
 from __future__ import annotations
@@ -143,9 +144,10 @@ class Batching:
 
     @property
     def is_gathering(self) -> bool:
-        """Whether a batch that may be sent should first wait for the requests that the router has yet to read.
+        """Whether a batch that is ready should still wait until the router has read its remaining requests.
 
-        This applies only if all operations are writes. Reads share no sync, and gain more from an early start.
+        The batch waits only if all queued and in-flight operations are writes, which can then share one sync. Reads
+        need no sync, and gain more from an early start.
         """
         return (
             self._shares_cores

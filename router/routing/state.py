@@ -1,10 +1,11 @@
 """Routing decisions: where each operation is sent, and when it is parked, retried or failed.
 
 Pure: time is an argument, and operations are sent through the `Stream` interface. Invariants:
-- A write that was sent is resent only if a node reported that it was not proposed, or if it is in doubt and safe to
-  retry. It is safe if the partition records its request id and every attempt was addressed to the leader of one
+- A write that was sent is resent only if a node reported that it did not propose the write, or if the write is in doubt
+  and safe to retry.
+- A write is safe to retry if the partition records its request id and every attempt was addressed to the leader of one
   specific term. An earlier attempt is then evaluated before the retry or never, so the retry's result is valid.
-  Transaction operations may be resent at any time, because the partition stores its responses.
+- Transaction operations may be resent at any time, because the partition stores its responses.
 - A write in doubt ends with a result or as UNKNOWN, never with an error that implies it had no effect.
 - Every operation ends by its deadline, and the number of waiting operations is bounded.
 docs/decisions/0018_request_ids.md has the proof.

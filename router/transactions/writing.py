@@ -298,10 +298,10 @@ class _WriteTransaction:
             self._cancel_if_known()
 
     def _cancel_if_known(self) -> None:
-        """Cancel, unless the partition that stores the token has not voted yet.
+        """Cancel the transaction. If it has an idempotency token, first wait for the vote of the token's partition.
 
-        An earlier transaction with the same token may have committed and caused these conditions to fail. Cancelling
-        would then wrongly tell the client that nothing was written.
+        An earlier transaction with the same token may have committed, and its writes may be why this transaction's
+        conditions failed. Cancelling would then wrongly tell the client that nothing was written.
         """
         if self._token is None or self._partitions[0] in self._votes:
             self._cancel()
@@ -338,7 +338,11 @@ class _WriteTransaction:
             self._writer.end(self._id, others, 0, lambda _failure: None)
 
     def _cancel(self) -> None:
-        """Handle a no vote: report the reasons or the token's state, or retry if there is no reason to report."""
+        """End the attempt after a partition has voted no.
+
+        If the idempotency token was already in use, report that or the earlier result. Otherwise report the actions
+        that failed. If no action failed, retry the transaction.
+        """
         votes = self._votes
         results = {result.id: result for response in votes.values() for result in response.actions}
         is_token_free = all(response.token == data_pb2.TOKEN_FREE for response in votes.values())

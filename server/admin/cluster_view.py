@@ -40,7 +40,8 @@ class LagHistory:
     def behind_ms(self, partition: int, applied_index: int) -> int:
         """Return how long ago the leader was first seen to be past `applied_index`.
 
-        The result is 0 if that was at the latest snapshot, and is capped at the length of the history.
+        The time is measured back from the latest snapshot, so it is 0 if only that snapshot shows the leader ahead. It
+        is capped at the length of the history.
         """
         now_s = since_s = self._snapshots[-1][0]
         for taken_s, applied in reversed(self._snapshots):

@@ -115,7 +115,7 @@ def own_needs(route: Route) -> list[Need]:
 def table_needs(route: Route, tables: Iterable[tuple[str, str]], own_region: str) -> Iterator[Need]:
     """Yield the permissions that a route requires on `tables`, which are pairs of region and name.
 
-    ListTables comes first, because the message of a later denial names a table.
+    ListTables is yielded first, because the denial of any other permission would reveal a table's name.
     """
     if not route.reads:
         return

@@ -1,6 +1,7 @@
-"""Copies a table from its partitions into a base at a limited rate, resuming where an earlier worker stopped.
+"""Copies a table from its partitions into a base, which is a full copy of the table in the archive.
 
-Invariant: a base is used only if it was read entirely from snapshots, or if all changes since its start were recorded.
+The copy is rate limited, and resumes where an earlier worker stopped. Invariant: a base is used only if it was read
+entirely from snapshots, or if all changes since the copy began were recorded.
 """
 
 from __future__ import annotations

@@ -123,7 +123,10 @@ class Recording:
         self.chain.replace(runs, await self.write_run(root, merge_runs(await self.store(), root, runs)))
 
     async def compact(self) -> None:
-        """Run all due merges, even during long tasks. The chain must fit in one item, and a replay opens all runs."""
+        """Merge the chain's runs until no merge is due. Long tasks must call this too.
+
+        The number of runs has to stay small, because the chain is stored in one item and a replay opens every run.
+        """
         while runs := self.chain.next_merge():
             try:
                 await self.merge(runs)

@@ -49,7 +49,10 @@ def reachable_time(newest: int, wall_ms: int) -> int:
 
 class Shipper:
     def __init__(self, recording: Recording, *, is_eager: bool) -> None:
-        """Without `is_eager`, ship only on request or when space runs low, which is usually enough for a backup."""
+        """Without `is_eager`, changes are shipped to the archive only on request or when stream space runs low.
+
+        A backup usually needs no more than that.
+        """
         self._recording = recording
         self._partitions = recording.partitions
         self._is_eager = is_eager

@@ -20,9 +20,10 @@ from topology.base.job_kinds import BACKUP
 
 
 class ClosableStore:
-    """An ObjectStore whose `get` fails once it is closed.
+    """An ObjectStore whose `get` fails once the store is closed.
 
-    Threads cannot be cancelled, and one replay step may skip a whole table. Closing ends it at the next object.
+    A replay runs in a thread, which cannot be cancelled, and a single step of the replay may read past a whole table.
+    Closing the store makes the step fail when it gets its next object.
     """
 
     def __init__(self, store: ObjectStore) -> None:

@@ -46,7 +46,7 @@ REQUEST_METRICS: Final = (
 
 
 def why_unavailable(wanted: Json, level: int) -> str:
-    """Return why a metric is unavailable at this cluster level, or "" if it is kept or AWS does not have it either."""
+    """Return why Trizone lacks a metric that AWS has, or "" if Trizone has the metric or AWS lacks it too."""
     if wanted.get("Namespace") != AWS_NAMESPACE:
         return ""
     name = wanted["MetricName"]

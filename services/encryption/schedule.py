@@ -1,7 +1,7 @@
 """Decides when the key of each table is checked, and when a table is due for archival. Pure.
 
-Invariant: only the time between two consecutive refusals counts toward archival. Time in which the KMS did not respond,
-or in which the cluster was stopped, does not, and neither does a jump of the wall clock.
+Invariant: only the time between two consecutive checks in which the KMS refused the key counts toward archival. This
+excludes time in which the KMS did not respond or the cluster was stopped, and jumps of the wall clock.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Both ends of the calls between regions that inspect tables and exchange global table membership.
 
-Invariant: a member that has left a region, or was rejected by it, never gets a table there again.
+Invariant: once a member has left its global table, or its region has rejected it, that region never again creates or
+adopts a table for the same member id.
 """
 
 from __future__ import annotations

@@ -46,7 +46,10 @@ class Cursors:
         self.by_partition = {int(partition): Cursor(*fields) for partition, fields in saved.items()}
 
     def to_json(self) -> Json:
-        """Serialize the cursors for the job's progress. Releases without splits can read only four fields."""
+        """Serialize the cursors for the job's progress.
+
+        `awaited_parent` is omitted unless it is set, because releases that predate splits can read only four fields.
+        """
         return {
             str(partition): astuple(cursor) if cursor.awaited_parent else astuple(cursor)[:4]
             for partition, cursor in self.by_partition.items()

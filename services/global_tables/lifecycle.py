@@ -32,7 +32,11 @@ POLL_S: Final = 0.2
 
 
 class Membership:
-    """Runs one member's lifecycle. `find` returns its table while that exists. Strong tables have no `shipper`."""
+    """Runs the lifecycle of one member of a global table.
+
+    `find` returns the member's table, or None once that table is gone. `shipper` is None for a strongly consistent
+    global table.
+    """
 
     def __init__(self, context: Context, find: Callable[[], TableInfo | None], shipper: Shipper | None) -> None:
         self._context = context
@@ -119,7 +123,11 @@ class Membership:
         return updates
 
     def _are_leavers_unreached(self, group: pb.GlobalTable) -> bool:
-        """Whether, for the whole wait, all ACTIVE peers responded and no remaining member reached a leaving one."""
+        """Whether the other leaving members have been unreachable for the whole of `regions.leave_wait_ms`.
+
+        During that time, no remaining member may have reached a leaving member, and all ACTIVE peers must have
+        responded.
+        """
         leaving = _leaving_ids(group) - {group.own_id}
         heirs = [self._gossip[one.id].attempts for one in heirs_of(group)]
         observed = leaving, group.hand_over_contact_ms, [(one.contact_ms, one.failures) for one in heirs]
@@ -163,7 +171,10 @@ class Membership:
         return []
 
     async def _finish_writes(self, table: TableInfo) -> None:
-        """Seal the outbox or journal, to fix the set of acknowledged writes that a surviving table must get."""
+        """Seal the outbox, or a strong table's journal, so that this member acknowledges no more writes.
+
+        The writes acknowledged so far are then all that a surviving table must receive.
+        """
         while self._shipper is None:
             with suppress(DynamoError):
                 await journal.seal(self._cluster, table)

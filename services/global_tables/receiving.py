@@ -68,9 +68,10 @@ async def ship(cluster: Cluster, call: RegionCall) -> bytes:
 
 
 async def settle(cluster: Cluster, call: RegionCall) -> bytes:
-    """Return `members_digest` if this member has sent all its writes up to the Shipment's clock, else empty bytes.
+    """Report whether this member has sent its peers all its writes up to the clock time in the call's Shipment.
 
-    Merging the clock first ensures that the member makes no more writes at or before that time.
+    Returns `members_digest` if so, and otherwise empty bytes. The Shipment's clock is merged into this member's clock
+    first, so that the member makes no more writes at or before that time.
     """
     await cluster.confirm()
     table, group, time = await _merge_shipment(cluster, call)

@@ -1,7 +1,8 @@
-"""Holds the followers back to produce stale reads, by setting the replica delay to a reserved value.
+"""Produces stale reads by holding the followers back, which is done by setting the replica delay to a reserved value.
 
-Invariants: only the catalog records whether the followers are held, so a reset or a user's delay ends the hold. A delay
-that the user has set is left alone. Every wait is bounded, and requests proceed if a step fails.
+Invariants: only the catalog records whether the followers are held, so the hold ends when the cluster is reset or a
+user sets a delay. A delay that a user has set is never overwritten. Every wait is bounded, and requests proceed even if
+holding or releasing fails.
 """
 
 from __future__ import annotations

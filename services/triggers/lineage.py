@@ -15,7 +15,10 @@ ENDED: Final = "ended"
 
 
 def advance_checkpoints(checkpoints: Mapping[str, str], shards: Sequence[Mapping[str, Any]]) -> dict[str, str]:
-    """Return the checkpoints plus those of newly ready shards. `shards` is from DescribeStream, parents first."""
+    """Return `checkpoints`, extended with a checkpoint for each shard whose delivery can now begin.
+
+    `shards` is the list from DescribeStream, with parents before their children.
+    """
     parents = {shard["ShardId"]: shard.get("ParentShardId") for shard in shards}
     finished = _finished(checkpoints, parents)
     # A trimmed shard that is still being delivered may be the ancestor of any shard whose parent is no longer listed.

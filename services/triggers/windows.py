@@ -119,7 +119,11 @@ class ShardWindow:
         self._retry_s = 0.0
 
     async def send(self, batch: list[Record]) -> DeliveryFailure | None:
-        """Call the function with records of one window. The caller must move the checkpoint before it next awaits."""
+        """Call the function with records of one window, and record the window's new state.
+
+        The caller must then advance the checkpoint before its next `await`, so that state and checkpoint are saved
+        together.
+        """
         windows, length_ms = self._windows, self._windows.policy.tumbling_ms
         start_ms = batch[0].written_ms // length_ms * length_ms
         window = self._window or Window(start_ms, start_ms + length_ms, str(batch[0].number), "")
@@ -144,7 +148,10 @@ class ShardWindow:
         return failure
 
     async def close(self) -> None:
-        """Make one attempt at the final call, or give the window up if the mapping's retry limits are reached."""
+        """Try once to make the function's final call for the open window.
+
+        If the mapping's retry limits have been reached, discard the window instead.
+        """
         windows, window = self._windows, self._window
         assert window is not None, "only an open window is over"
         event = self._event(window, [])

@@ -116,7 +116,10 @@ class CoreRun:
         return stopped
 
     def _retry_until_served(self, bound_s: float, action: Action, when: str) -> None:
-        """Retry `action` on each key until it succeeds, except for keys in the split family of a stopped group."""
+        """Retry `action` on each key until it succeeds.
+
+        A key is skipped if its partition descends from the same initial partition as a stopped group.
+        """
         excused = self._excused_founders()
         keys = [key for key in KEYS if self.clients.founder_of(key) not in excused]
         self.world.wait_until_resolved(

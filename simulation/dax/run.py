@@ -77,7 +77,10 @@ class DaxRun:
         self.world.at(_WATCH_S, self._watch_leaders)
 
     def _applied(self, key: str, value: str) -> None:
-        """Record a write, and check that no node caches the key, except a leader with a write ticket for that key."""
+        """Record a write that the table has applied, and check that no node has its key cached.
+
+        The only exception is a leader that holds a write ticket for the key.
+        """
         # A storage cluster may apply a transaction after it has been acknowledged and cached.
         if self._history.applied(key, value) and not self.plan.is_stored:
             for process in self._cluster.processes.values():

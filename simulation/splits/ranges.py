@@ -87,7 +87,10 @@ class RangeChecks:
         self._lost[node_id] |= self._held[node_id]
 
     def opened(self, node_id: str, replica: Replica) -> None:
-        """Check that a child from a lost disk is rebuilt, even if the node applies the parent's Split entry again."""
+        """Check that a node rebuilds the replica of a child partition that it lost with its disk.
+
+        This must hold even if the node creates the child again by reapplying the parent's Split entry.
+        """
         group_id = replica.group.group_id
         if group_id in self._lost[node_id] and not replica.group.journal.is_rebuilding:
             raise self._world.violation(f"{node_id} has lost group {group_id}, and opens it without a rebuild")

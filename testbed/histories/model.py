@@ -30,7 +30,10 @@ def step(value: str | None, call: Call) -> tuple[bool, str | None]:
 
 
 def required_value(call: Call) -> tuple[bool, str | None]:
-    """Return whether `call` can take effect on only one particular value, and that value."""
+    """Return (True, value) if `call` can take effect only while the key has that value.
+
+    The first element is False if the call requires no particular value.
+    """
     action = call.action
     if action is Action.READ:
         return True, call.observed

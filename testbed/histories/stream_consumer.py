@@ -173,7 +173,10 @@ class StreamConsumer:
         return False
 
     async def _record_children(self, shard: str) -> None:
-        """Record the children of a finished shard for later checks, because many real consumers list them only once."""
+        """Record the children that a finished shard lists now, so that they can be checked later.
+
+        The list must be complete at once, because many real consumers request it only once.
+        """
         request = {"StreamArn": self.arn, "ShardFilter": {"Type": "CHILD_SHARDS", "ShardId": shard}}
         reply = await self._call("DescribeStream", request)
         if reply.outcome is Outcome.OK:

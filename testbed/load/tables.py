@@ -25,8 +25,8 @@ class TableFailed(Exception):
 async def create(driver: Driver, table: Table) -> bool:
     """Create the table unless it exists, and return whether this run created it.
 
-    The table is described first, so that it counts as this run's even if the response to CreateTable is lost. Raises
-    TableFailed only if the table was certainly not created.
+    DescribeTable first checks that the table does not exist. This run can then claim the table even if the response to
+    CreateTable is lost. Raises TableFailed only if the table was certainly not created.
     """
     try:
         await driver.call(0, "DescribeTable", {"TableName": table.name})

@@ -131,7 +131,11 @@ def _joined(first: Second, second: Second) -> Second:
 
 
 def kind_total(kind: str, one: Slice, elapsed_s: float, in_time: int | None = None) -> KindTotal:
-    """Summarize a slice as a result row. The rate counts `in_time` operations, by default all successful ones."""
+    """Summarize a slice as a result row.
+
+    The rate is based on `in_time`, the number of operations that succeeded within `elapsed_s`. By default it is based
+    on all successful operations.
+    """
     latencies = one.latencies
     counted = latencies.count if in_time is None else in_time
     p50, p90, p99, p999 = latencies.percentiles_ms(SHARES)

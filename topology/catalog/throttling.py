@@ -93,7 +93,7 @@ def apply(catalog: pb.Catalog, command: pb.SetThrottling) -> bool:
 
 
 def remove_stale_switches(catalog: pb.Catalog, tables: Mapping[int, pb.Table]) -> None:
-    """Remove the switches of tables and indexes that no longer exist, as part of the next catalog version."""
+    """Remove the throttling entries of tables and indexes that no longer exist, in the next catalog version."""
     kept = [
         one if is_for_existing(one, tables) else _inheriting(one.table_id, catalog.version + 1, one.since_ms)
         for one in catalog.throttling

@@ -263,7 +263,11 @@ class _Leaders:
         return difference >= 2 or (difference == 1 and self.zone_loads[from_zone] - self.zone_loads[to_zone] >= 2)
 
     def _reachable(self, start: str, led: Mapping[str, Sequence[int]]) -> dict[str, tuple[str, int]]:
-        """Map each node that a chain from `start` reaches to its predecessor and the partition that is handed over."""
+        """Find the nodes that can take load off `start` through a chain of leadership transfers.
+
+        Maps each of these nodes to the previous node in its chain, and to the partition that the previous node hands
+        over.
+        """
         came_from: dict[str, tuple[str, int]] = {}
         queue = deque([start])
         while queue:

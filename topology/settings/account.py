@@ -1,7 +1,7 @@
 """The account of a cluster, as a setting and as a part of the cluster's identity. Pure.
 
-Invariant: stores, nodes, routers and cache nodes already reject any other cluster id. The id includes the account, so
-they also reject another account, whichever version they run.
+Invariant: stores, nodes, routers and cache nodes reject a different account, even in releases that predate accounts.
+This holds because the account is part of the cluster id, and all of them reject a different cluster id.
 """
 
 from __future__ import annotations

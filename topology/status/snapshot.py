@@ -59,7 +59,9 @@ class Snapshot:
         }
 
     def missing_leaders(self) -> str:
-        """Describe a partition that lacks a leader that all its replicas follow, or return ""."""
+        """Describe a partition that has no leader, or whose replicas do not all follow its leader. "" if there is
+        none.
+        """
         for partition, replicas in self._replicas.items():
             leader = self.leaders[partition]
             if not leader or any(replica.leader != leader for replica in replicas.values()):

@@ -158,7 +158,10 @@ class Callers:
         return tuple(f"{line} at {instruction}" for line, instruction in places if self.is_test(line))
 
     def _waiting_test(self) -> list[FrameType]:
-        """The frames of a test that waits for another thread or task, as with a web framework's test client."""
+        """Return the stack frames of the running test while it waits for another thread or task to send a request.
+
+        This happens, for example, when the test calls the application through a web framework's test client.
+        """
         frame = sys._current_frames().get(threading.main_thread().ident or 0)
         stacks = [[one for one, _ in walk_stack(frame)] if frame else []]
         for one in filter(_runs_event_loop, stacks[0]):

@@ -187,7 +187,11 @@ class Lifecycle:
             self._update_redirect()
 
     def tear_down(self, fixture: WideFixture, finalizer: Callable[[], object]) -> None:
-        """Run a finalizer with clients redirected only if the fixture's setup was, whichever test has just ended."""
+        """Run a fixture's finalizer.
+
+        Clients are redirected to the cluster only if they were during the fixture's setup. It does not matter which
+        test has just ended.
+        """
         __tracebackhide__ = True
         self._restore_environment()
         self._running.append(fixture)

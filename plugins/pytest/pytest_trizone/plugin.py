@@ -68,7 +68,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 @pytest.fixture(scope="session")
 def _trizone_lasting_cluster(pytestconfig: pytest.Config) -> Cluster:
-    """The substitute for trizone_cluster in fixtures of a wider scope."""
+    """Stands in for trizone_cluster when a class, module, package or session fixture requests it."""
     return _lifecycle(pytestconfig).shared.lasting
 
 

@@ -62,7 +62,10 @@ class Scopes:
 
     @property
     def is_reset(self) -> bool:
-        """Whether a test can start without a reset. After a setup, streams and capacity would differ between tests."""
+        """Whether nothing has run since the last reset, so that a test can start without another reset.
+
+        A fixture's setup also counts: without a reset after it, streams and capacity would differ between tests.
+        """
         return self._state is _State.RESET
 
     @property

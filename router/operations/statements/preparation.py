@@ -42,7 +42,10 @@ class Permit:
     __slots__ = ("_request", "_version")
 
     def __init__(self, request: dict[str, Any], version: int) -> None:
-        """`request` has the form of an ExecuteStatement. `version` is -1 if it has not been authorized yet."""
+        """`request` has the form of an ExecuteStatement.
+
+        `version` is the catalog version at which the request was authorized, or -1 if it has not been authorized yet.
+        """
         self._request = request
         self._version = version
 

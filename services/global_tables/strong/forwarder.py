@@ -192,10 +192,11 @@ class Forwarder:
         return []
 
     def _successor(self, failed_ballot: int) -> int:
-        """Return the index of the member that should take over from `failed_ballot`, normally the local member.
+        """Return the index of the member that should replace the failed proposer of `failed_ballot`.
 
-        If the failed proposer has won a newer ballot since an earlier takeover, it may be cut off from this region
-        only. In that case, choose the third replica, which both regions may be able to reach.
+        This is normally the local member. But if this region has tried to replace the same proposer before, and the
+        proposer has won a newer ballot since, the proposer may be cut off from this region only. The third replica is
+        then chosen, because both regions may be able to reach it.
         """
         site, rival = self._site, failed_ballot % MEMBER_COUNT
         if not failed_ballot or self._preempted.setdefault(rival, failed_ballot) >= failed_ballot:

@@ -68,7 +68,10 @@ async def keep_following(roles: Roles, follow: Callable[[], Awaitable[object]]) 
 
 
 async def _decide_open_slots(roles: Roles) -> None:
-    """Decide any slot that is accepted but not known to be chosen. An isolated proposer may have acknowledged it."""
+    """Decide any slot that is accepted but not known to be chosen.
+
+    A proposer that is now isolated may have acknowledged the writes in such a slot to their clients.
+    """
     if any(head.last.slot > roles.quorum.chosen.slot for head in roles.quorum.heads):
         await roles.barrier.find_end()
 
@@ -129,7 +132,9 @@ class _Follower:
             await learner.save()
 
     async def poll_acceptor(self, index: int) -> None:
-        """Send the trimmable slot to a member's acceptor, and record how far that member's replica has applied."""
+        """Tell a member's acceptor up to which slot it may trim, and record how far the member's replica has
+        applied.
+        """
         quorum, site = self._quorum, self._site
         news = pb.JournalHead(trimmed_slot=slot_to_trim(quorum.heads, site.replica_members, self._problems))
         try:

@@ -238,7 +238,10 @@ class Proposer:
         return draft
 
     def _reject_if_late(self, waiting: _QueuedSubmission) -> bool:
-        """Reject a submission that would end in doubt if it started now. Returns whether it was rejected."""
+        """Reject a submission that has too little time left to finish. Returns whether it was rejected.
+
+        Starting such a submission would leave its writes in doubt.
+        """
         now_s, timeout_s = self._site.now_s(), self._site.timeout_s()
         if waiting.deadline_s is None:
             return False

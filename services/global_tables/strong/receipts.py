@@ -64,7 +64,7 @@ class Receipts:
             self.forgotten = pb.ForgottenWrites(slot=oldest.slot, issued_at=issued_at)
 
     def may_have_forgotten(self, submission: pb.Submission, write: data_pb2.Operation) -> bool:
-        """Whether an earlier attempt of the write may be in an entry whose receipts were evicted."""
+        """Whether an earlier attempt of the write may be in a journal entry whose request ids are no longer tracked."""
         if write.owner:
             return write.issued_at <= self.forgotten.issued_at[submission.origin_seat]
         return submission.after_slot < self.forgotten.slot

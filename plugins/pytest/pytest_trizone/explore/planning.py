@@ -151,7 +151,10 @@ class Plan:
 
 
 def _preference(trial: Trial) -> tuple[bool, int]:
-    """Sort key: calls that write, then fast tests. Durations are coarse, so the plan rarely depends on timing."""
+    """Sort key that puts the trials of calls that write first, and among equals those of faster tests.
+
+    Durations are rounded coarsely, so that the plan rarely depends on timing.
+    """
     return not trial.call_writes, int(trial.duration_s).bit_length()
 
 

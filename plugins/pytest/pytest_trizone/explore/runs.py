@@ -66,9 +66,10 @@ class Run:
         return [at for at, request in enumerate(self.requests) if request.fault]
 
     def rest_of_call(self, at: int, direction: int = 1) -> Iterable[Request]:
-        """The later (or, with -1, the earlier) requests of the same call from the test into the application.
+        """Yield the requests after index `at` that belong to the same call from the test into the application.
 
-        Where calls cannot be told apart, this is only the neighboring request.
+        With a `direction` of -1, yield the earlier requests instead. If calls cannot be told apart, only the
+        neighboring request is yielded.
         """
         step = self.origin(self.requests[at]).step
         for other in range(at + direction, len(self.requests) if direction > 0 else -1, direction):
