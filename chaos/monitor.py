@@ -71,7 +71,9 @@ class Monitor:
         return time.monotonic() - self._zero_s - last_s
 
     def led_at(self, names: frozenset[str], moment_s: float) -> frozenset[int]:
-        """Return the partitions that any of `names` led at `moment_s`, using the ids from before any split."""
+        """Return the partitions that any of `names` led at `moment_s`. A split's child counts as its initial
+        ancestor.
+        """
         found = set()
         for partition in self.leaders:
             own = [change for change in self.changes if change.partition == partition]

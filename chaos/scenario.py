@@ -84,7 +84,7 @@ class BackupsSpec(Section):
 
 
 class StreamsSpec(Section):
-    """A stream on the table, clients that send every kind of write, and a stream consumer."""
+    """The streams workload: clients send every kind of write, and a consumer reads the table's stream."""
 
     clients: Count = 4
     think_ms: ThinkMs = 20

@@ -160,7 +160,10 @@ class AttributeLists:
             log.warning("attribute_lists_near_limit", count=self.count, attribute_lists_max=self._lists_max)
 
     def check_reserve(self) -> None:
-        """Raises LimitExceededException if the response to a write might need a list that cannot be added."""
+        """Call before a write that returns an item, because encoding the item may need a new attribute list.
+
+        Raises LimitExceededException if even the reserve of lists above the normal limit is used up.
+        """
         if self.count >= RESERVE_FACTOR * self._lists_max:
             raise self._limit_error()
 

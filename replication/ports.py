@@ -98,9 +98,10 @@ class StateMachine(Protocol):
         ...
 
     def recover_from_quorum_loss(self) -> int:
-        """Accept this state although later entries may be lost, and skip the ids and versions that they may have used.
+        """Accept the current state, although later log entries may have been lost with the quorum.
 
-        Returns the time of the last surviving write, in milliseconds since the Unix epoch.
+        Ids and versions that the lost entries may have assigned are skipped, so that none is used twice. Returns the
+        time of the last surviving write, in milliseconds since the Unix epoch.
         """
         ...
 

@@ -58,7 +58,7 @@ class ResetRequest:
 
 
 async def reset(cluster: Cluster, request: ResetRequest, authorize: Callable[[], None]) -> list[TableInfo]:
-    """Reset the cluster. Returns the former tables, once each is either gone or empty and ACTIVE.
+    """Reset the cluster, wait until each table is either gone or empty and ACTIVE, and return the tables from before.
 
     Raises DynamoError, StoreUnavailable, or any error from `authorize`.
     """
@@ -152,7 +152,7 @@ def _is_kept(job: Job) -> bool:
 
 
 async def _stop_jobs(cluster: Cluster, request: ResetRequest) -> list[Job]:
-    """Stop the jobs to be deleted, waiting up to STOP_S_MAX for their workers, and return them."""
+    """Stop the jobs that the reset will delete, wait up to STOP_S_MAX for their workers, and return those jobs."""
     deadline_s = cluster.clock.monotonic() + STOP_S_MAX
     while True:
         jobs = await _list_jobs(cluster, request)

@@ -1,7 +1,7 @@
 """Injects the kinds of fault that the seed chose, at random times.
 
-Every fault except the loss of a machine ends automatically or with `stop`. A stream never reorders messages, and a node
-always notices if its disk has lost a synced batch.
+Every fault except the loss of a machine ends automatically or with `stop`. No fault reorders the messages of a stream,
+or makes a disk lose a synced batch without its node noticing.
 """
 
 from __future__ import annotations

@@ -115,7 +115,7 @@ class Workers:
         )
 
     def begin(self) -> None:
-        """Start supervising the workers, and inject faults until `heal`."""
+        """Start supervising the workers, and keep injecting faults until `heal` is called."""
         for router_id, router in self._cluster.routers.items():
             router.on_crash = partial(self._kill, router_id)
         self._cluster.progress.workers = self

@@ -425,7 +425,7 @@ def with_node_changes(drawn: Knobs, seed: int) -> Knobs:
 
 
 def with_splits(drawn: Knobs, seed: int, wanted: bool | None = None) -> Knobs:
-    """Add splits if `wanted`, or by default in half of the seeds. Each region samples its own number and delay."""
+    """Add splits if `wanted`, or in half of the seeds if it is None. Their number and report delay vary by region."""
     if wanted is None:
         sample = random.Random(f"{seed}/has splits").random()
         if sample < _SPLITS_PROBABILITY / 4:

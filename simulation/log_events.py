@@ -19,7 +19,7 @@ def _log(_logger: object, event: str, **fields: Any) -> None:
 
 @contextmanager
 def captured_logs() -> Iterator[None]:
-    """Replace the methods of all loggers. Configuring structlog would miss loggers that have already been used."""
+    """Capture logs by patching the logger class. Reconfiguring structlog would miss loggers that are already in use."""
     logger_class = type(get_logger())
     for level in _LEVELS:
         setattr(logger_class, level, _log)

@@ -33,9 +33,9 @@ def az_rules(
 ) -> RulesByNode:
     """Return each node's rules to isolate AZ `name` or, with `latency_ms`, to delay its traffic with other AZs.
 
-    `nodes` and `routers` map ids to AZs. A cut is set on both sides, because a node that restarts loses its rules. A
-    delay is set on only one side, because delays would add up: on the sending node or, for a link to a router, on the
-    link's node. Raises KeyError for an unknown AZ.
+    `nodes` and `routers` map ids to AZs. Both nodes of a link get a cut, because a node that restarts loses its rules.
+    Only the sending node gets a delay, because two delays would add up. The rule for a link between a node and a router
+    always goes to the node. Raises KeyError for an unknown AZ.
     """
     if name not in nodes.values() and name not in routers.values():
         raise KeyError(f"there is no AZ {name!r} in this cluster")

@@ -17,7 +17,7 @@ _BACKLOG: Final = 1024
 
 
 class ListeningSockets:
-    """Accepts connections in both address families where a client may use either."""
+    """Listens on one port, over both IPv4 and IPv6 if clients may reach the host through either."""
 
     def __init__(self, protocol_factory: Callable[[], asyncio.BaseProtocol], tls: ServerTls | None) -> None:
         self._protocol_factory = protocol_factory

@@ -104,7 +104,9 @@ class Certificates:
     """The certificate, key and trust bundle of one process. The files are read when they are first needed."""
 
     def __init__(self, directory: Path, role: str, name: str = "") -> None:
-        """Uses the subdirectory ROLE-NAME if it exists, and otherwise ROLE."""
+        """Use the files in `directory`/ROLE-NAME if that subdirectory exists, and otherwise those in
+        `directory`/ROLE.
+        """
         own = directory / f"{role}-{name}"
         own = own if name and _exists(own) else directory / role
         self.directory = directory

@@ -88,7 +88,9 @@ class BatchWriter:
         self._error: Exception | None = None
 
     async def put(self, item: Mapping[str, Any]) -> None:
-        """Start writing an item, waiting only if too many writes are in flight. Raises an earlier write's error."""
+        """Start writing an item, waiting only if too many writes are in flight. Raises if an earlier write has
+        failed.
+        """
         await self._begin(self._put(item))
 
     async def delete(self, key: Mapping[str, Any]) -> None:

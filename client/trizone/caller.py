@@ -237,9 +237,10 @@ class Caller:
     async def _transact(self, operation: str, request: bytes, until_s: float) -> bytes:
         """Run a transaction. While its outcome is unknown, retry it with the token in its request.
 
-        A cancellation is not final while an earlier attempt may still be running on a router, because the conditions
-        may become true for that attempt. Retries therefore continue until that router has timed out. A cancellation for
-        throttling leaves earlier attempts in doubt, because it comes from a router and not from the items' partitions.
+        An attempt with an unknown outcome may still be running on its router. It can commit even after a retry was
+        cancelled, because the conditions may become true later. So a cancellation is final only if the retry was sent
+        after that router's timeout. A cancellation for throttling says nothing about earlier attempts, because it comes
+        from a router and not from the items' partitions.
         """
         attempt = 0
         avoid: Session | None = None

@@ -85,9 +85,10 @@ def leaves(shards: Sequence[Shard]) -> list[Shard]:
 
 
 def locate(shards: Sequence[Shard], wanted: dict[str, int]) -> dict[str, int]:
-    """Move each position forward to the shard that contains it in every branch, skipping trimmed records.
+    """Return the sequence number at which to start each shard, given the `wanted` numbers by shard id.
 
-    `shards` must list parents before their children.
+    A number past the end of a closed shard passes to all of the shard's children. A number that has been trimmed moves
+    to the shard's first record. `shards` must list parents before their children.
     """
     inherited, found = dict(wanted), {}
     parents = {shard.parent for shard in shards}

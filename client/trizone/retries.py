@@ -53,6 +53,6 @@ class SlowRead:
         self.delay_s = first_guess_s
 
     def took(self, seconds: float) -> None:
-        """Record a latency. A slower read raises the estimate 19 times as much as a faster one lowers it. Hot path."""
+        """Update `delay_s`, an estimate of the 95th percentile of read latency, with one read's latency. Hot path."""
         share = self._QUANTILE if seconds > self.delay_s else self._QUANTILE - 1.0
         self.delay_s = min(self._S_MAX, max(self._S_MIN, self.delay_s * (1.0 + self._STEP * share)))

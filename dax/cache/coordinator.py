@@ -70,7 +70,7 @@ class Coordinator:
     def missed_since(self, sequence: int) -> DaxInvalidation:
         """Return one invalidation that covers all invalidations after `sequence`, for a replica that joins.
 
-        The writes behind the missed invalidations are still waiting for them to be acknowledged.
+        The unsettled keys are enough, because each write stays unsettled until its invalidation is acknowledged.
         """
         self._members.sequence += 1
         is_flush = sequence < self._flush_sequence

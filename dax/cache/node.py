@@ -45,7 +45,7 @@ class Reading:
 class Writing:
     """A write in progress. The caller adds each written key to `written`, with its new value or None if unknown.
 
-    The outcome for all other keys counts as unknown.
+    If a key of the write is left out of `written`, it counts as unknown whether that key was written.
     """
 
     written: dict[bytes, bytes | None] = field(default_factory=dict)

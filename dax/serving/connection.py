@@ -231,7 +231,9 @@ class DaxConnection(asyncio.Protocol):
         self._serve()
 
     def _count_buffers(self) -> int:
-        """Update this connection's share of the budget, and return the share of all others."""
+        """Update this connection's bytes in the server's buffer budget, and return the bytes of all other
+        connections.
+        """
         buffers, held_bytes = (
             self._server.buffers,
             self._reader.buffered_bytes + self._running_bytes + self._unread_bytes,

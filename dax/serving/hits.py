@@ -82,7 +82,7 @@ class HitPath:
         return self._reply(data, _GET_ITEM_START_BYTES, now_s) if data.startswith(_GET_ITEM_START) else None
 
     def reply(self, frame: Frame, now_s: float) -> bytes | None:
-        """The reply, if the request is a permitted hit."""
+        """Return the reply to a GetItem if the item is cached and the client may read it, and otherwise None."""
         return self._reply(frame.payload, 0, now_s) if frame.method is Method.GET_ITEM else None
 
     def _reply(self, data: bytes, arguments_at: int, now_s: float) -> bytes | None:

@@ -138,7 +138,7 @@ def check_unused_in_read(
 def check_substitutions_size(names: Mapping[str, str] | None, values: Item | None) -> None:
     """Raise ValidationException if the placeholders and their substitutions exceed 2 MB in total.
 
-    This is separate from `check_request` because it measures every value, which is unnecessary for a smaller body.
+    This is not part of `check_request`, because measuring every value is unnecessary for a request body below 2 MB.
     """
     total_bytes = 0
     for placeholder, name in (names or _NO_NAMES).items():

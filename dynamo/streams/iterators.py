@@ -1,9 +1,9 @@
 """Shard iterators. An iterator contains all of its state, so any router accepts it, even after a restart.
 
-The SDK reads the position out of version 1 iterators (client/trizone/positions.py), because the API returns no position
-for LATEST. Older SDKs treat that position as the end of all the shard's descendants, which is wrong once the
-descendants span several partitions. In that case the iterator gets version 2, which older SDKs reject instead of
-replaying or skipping records.
+The API returns no position for LATEST, so the Trizone SDK decodes the position from the iterator
+(client/trizone/positions.py). For a closed shard, older SDKs assume that all descendant shards end at that position.
+That is wrong once the descendants span several partitions. Such an iterator is therefore marked as version 2, which
+older SDKs reject instead of replaying or skipping records.
 """
 
 from __future__ import annotations

@@ -67,8 +67,8 @@ class Operator:
     def sweep(self) -> int:
         """Delete the expired items of all partitions and return their number.
 
-        A partition whose leader changes during the sweep is swept again, and so is the new half of one that
-        splits. Raises CommandError if a node does not respond or a partition stays without a leader.
+        If a partition changes its leader during the sweep, it is swept again. If it splits, the child is swept too.
+        Raises CommandError if a node does not respond or a partition stays without a leader.
         """
         deleted, deadline_s, swept = 0, 0.0, set[int]()
         request = pb.SweepRequest()

@@ -131,7 +131,7 @@ class ControlledCluster:
     # --- changing
 
     def apply(self, fault: FaultEffect) -> None:
-        """Replace the applied fault with `fault`, and wait until the cluster serves as far as that fault allows."""
+        """Replace the applied fault with `fault`, and wait until the cluster has recovered as far as `fault` allows."""
         before, self._applied = self._applied, fault
         self.supervisor.kill_some(sorted(fault.killed - before.killed))
         self.start(before.killed - fault.killed)

@@ -118,7 +118,7 @@ class Controller:
         secure: bool | None = None,
         account_id: str | None = None,
     ) -> Json:
-        """Return what a client needs to reach the clusters, after checking that they meet its requirements."""
+        """Check the clusters against the client's requirements in the arguments, and return how to connect to them."""
         needs = {"partitions": partitions, "durability": durability, "dax": dax, "secure": secure}
         require(self._folder, {"regions": sorted(regions or ()), "account_id": account_id, **needs})
         urls = endpoints_of({key: one.settings for key, one in self._clusters.items()}, host, endpoints or ())

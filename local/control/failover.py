@@ -21,7 +21,7 @@ _Router = tuple[str, str]
 
 
 class Failover:
-    """A single failover. Call `poll` until it has happened, and then `close`."""
+    """One injected failover. Call `poll` until it returns the killed node, and then call `close`."""
 
     def __init__(self, clusters: Mapping[str, ControlledCluster], waiter: Waiter) -> None:
         self._clusters = clusters

@@ -313,7 +313,10 @@ class ClusterFolder:
         return _joined_node(self.path)
 
     def settings_for_routers(self) -> Path:
-        """Return the settings file for routers. Nodes keep cluster.yaml, whose first router determines `leaders_az`."""
+        """Return the settings file for routers: routers.yaml if any were added or removed, and otherwise cluster.yaml.
+
+        cluster.yaml itself is not updated, because the nodes derive `leaders_az` from its first router.
+        """
         members = self.members()
         if not (members.added_routers or members.removed_routers):
             return self.settings_path

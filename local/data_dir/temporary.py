@@ -133,9 +133,10 @@ def end_command(directory: Path) -> None:
 
 
 def record_group(group: int, directory: Path) -> None:
-    """Write pid files for a process group, so that `end_command` finds members whose environment is unreadable.
+    """Write a pid file for each process in `group`, so that `end_command` finds it without reading its environment.
 
-    A server may have overwritten its environment with its title, and macOS hides the environment of system programs.
+    The environment may be unreadable: a server can overwrite it with a process title, and macOS hides the environment
+    of system programs.
     """
     for pid in psutil.pids():
         with contextlib.suppress(OSError):

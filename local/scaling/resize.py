@@ -29,7 +29,7 @@ from wire.levels import MEMBERSHIP_LEVEL, needs_finished_upgrade
 
 
 def require_running(surveyor: Surveyor) -> Survey:
-    """Poll the nodes. Raises CommandError unless the cluster is running at a level that supports node changes."""
+    """Poll the nodes. Raises CommandError unless the cluster is running and upgraded far enough to change its nodes."""
     survey, commands = surveyor.poll_running(), surveyor.folder.commands
     statuses = survey.statuses.values()
     if not any(status.catalog_version for status in statuses):

@@ -89,7 +89,8 @@ def refuse_inside(path: Path, directory: Path) -> None:
 def require_matching(folder: ClusterFolder, settings: ClusterSettings, names: Collection[str]) -> None:
     """Raise CommandError unless the root key opens the stores of the processes `names`.
 
-    Routers and new nodes have no store of their own, so the key must also open at least one encrypted store, if any.
+    Routers and new nodes have no store to test the key on. So if the cluster has any encrypted stores, the key must
+    also open at least one of them.
     """
     root_key, stores = open_root_key(str(key_path(folder, settings))), encrypted_stores(folder, settings)
     failures: dict[str, RootKeyUnavailable] = {}

@@ -63,8 +63,8 @@ def _accepts_connections(family: socket.AddressFamily, host: str, port: int) -> 
 class PortClaims:
     """Reserves ports, so that other clusters do not choose them while no process is listening. Use it with `with`.
 
-    A port is probed some time before its process binds it, and is free again while that process is down. A claim ends
-    when the claiming process exits.
+    A chosen port looks free before its process has bound it, and whenever that process is down. A claim ends when the
+    claiming process exits.
     """
 
     def __init__(self) -> None:

@@ -123,7 +123,7 @@ class Supervisor:
         return {node.id for node in local if not is_empty(self._folder.path / node.data_folder)}
 
     def _required_nodes(self, intact: Collection[str]) -> list[str]:
-        """Return the founding nodes with data, or all founders if none has data. Empty nodes must start later."""
+        """Return the nodes to start first: the founders that have data, or all founders if `intact` is empty."""
         founders = [name for name in self.node_names if not self._members.added_node(name)]
         return [name for name in founders if name in intact or not intact]
 

@@ -22,7 +22,7 @@ from runtime.system.processes import set_title
 
 @contextlib.contextmanager
 def janitor(directory: Path) -> Iterator[None]:
-    """Remove the directory and its processes when the block or this process ends, unless it has been detached."""
+    """Remove the directory and its processes when the block or this process ends, unless the cluster is detached."""
     theirs, ours = os.pipe()
     try:
         work = partial(wait_and_clean, theirs, directory)

@@ -122,7 +122,9 @@ class StreamUpkeep:
                 report.streams.add(stream_id=stream.stream_id, partition=partition, state=stream.state)
 
     def commands(self, reports: Iterable[data_pb2.NodeReport]) -> Iterator[catalog_pb2.CatalogCommand]:
-        """Yield the commands with which the catalog's leader advances settled and expired streams."""
+        """Yield an AdvanceStream command for each stream that has expired or that all partitions have opened or
+        closed.
+        """
         expired = [stream for stream in self._in_pass if self._is_expired(stream)]
         for stream in settled_streams(self._catalog, self._unsettled, reports) + expired:
             advance = catalog_pb2.AdvanceStream(stream_id=stream.stream_id, left=stream.state, now_ms=self._now_ms)

@@ -1,7 +1,7 @@
 """Decides when the cluster level may rise, which requires every node and router to support the new level. Pure.
 
-Invariant: the level is never lowered, so a node that is not reporting counts as not supporting the new level, unless it
-is lost or the operator excludes it.
+Invariant: the level is never lowered. A node that is not reporting therefore blocks the rise, unless the node is marked
+as lost or the operator excludes it.
 """
 
 from __future__ import annotations

@@ -94,7 +94,9 @@ class DiskSpace:
 
     # ------------------------------------------------------------------ jobs
     def admit(self, job: str, shortage: str) -> bool:
-        """Return True if `shortage` is empty, so that `job` may continue. Otherwise record `job` as waiting."""
+        """Return whether `job` may continue. `shortage` describes any lack of disk space, and marks the job as
+        waiting.
+        """
         if shortage:
             self._waits[job] = (shortage, self._monotonic())
         else:

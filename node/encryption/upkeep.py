@@ -1,7 +1,8 @@
-"""The background work of an encrypted store: rewriting rows, purging old plaintext, and rotating its keys.
+"""The background work of an encrypted store: rewriting rows, purging old plaintext, and rotating the store's keys.
 
 Driven by node.background.tables. No task exists while there is no work. Invariant: a table is reported as purged only
-if all replicas on this node had applied its final mark before the purge began.
+if, before the purge began, every replica on this node had applied the table's final encryption mark and so could no
+longer write plaintext.
 """
 
 from __future__ import annotations

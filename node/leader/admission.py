@@ -1,8 +1,9 @@
 """Admission control for the writes of one partition: which are accepted, which wait and which are rejected. Pure.
 
-Invariants: the bytes that a partition holds, and the bytes that it has in flight, are limited. A proposed write counts
-with its size in the log, which is many times its request size if it changes many indexes. A write that is rejected here
-has had no effect. While commits are slow, few bytes are proposed, because those writes may end with an unknown outcome.
+Invariants: a partition limits both the bytes that it holds and the bytes that it has proposed but not committed. A
+proposed write is counted by its size in the log, which is many times its request size if it changes many indexes. A
+write that is rejected here has had no effect. While commits are slow, the limit on proposed bytes is lower, because a
+write that times out after it was proposed has an unknown outcome.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Handlers for strongly consistent global tables: they run a journal's acceptors and evaluate its proposers' writes.
+"""Handlers for strongly consistent global tables: they run the Paxos acceptors and evaluate the proposers' writes.
 
-Invariant: an acceptor's response is sent only after everything that it read or changed is committed.
+Invariant: an acceptor responds only after every row that it read or changed is committed.
 """
 
 from __future__ import annotations

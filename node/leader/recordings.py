@@ -42,7 +42,7 @@ def recording_state(state: PartitionState, stream_id: int) -> data_pb2.Recording
 def handle_recording_mark(
     _context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
-    """Handle RECORDING_MARK. It always logs an entry, which advances the closed time of an idle partition."""
+    """Handle RECORDING_MARK. It always logs an entry, so that even an idle partition's recording advances in time."""
     mark, entry = data_pb2.RecordingMark.FromString(operation.item), proposal.entry
     entry.version = max(entry.version, STREAM_ENTRY_VERSION)
     entry.stream_commands.add(stream_id=operation.table_id, trim=mark.shipped_position)

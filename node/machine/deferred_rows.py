@@ -1,9 +1,12 @@
-"""An archive stream whose newest rows are deferred: they exist only in memory, as references to their log entries.
+"""An archive stream that defers its newest rows: it keeps them only in memory, as references to their log entries.
 
-Under load, a row is shipped and trimmed within seconds, while its entry is still in the log, so the replicas need not
-store its changes a second time (docs/decisions/0033). Invariants: after `stored_index`, every deferrable log entry that
-writes to the table is one deferred row, so a restart can rebuild the rows from the log. A row is stored at the latest
-in the batch that truncates its entry. Replicas store rows at different times, but readers get the same rows.
+Under load, a row is shipped to the archive and trimmed within seconds, while its entry is still in the log. Storing the
+row would only write the same changes twice (docs/decisions/0033). An entry is deferrable if its payload alone
+determines its row.
+
+Invariants: each deferrable entry after `stored_index` that writes to the table is one deferred row, so a restart can
+rebuild the rows from the log. A row is stored no later than the batch that truncates its entry from the log. Replicas
+store rows at different times, but readers get the same rows.
 """
 
 from __future__ import annotations

@@ -56,7 +56,7 @@ class EncryptionMarks:
             self.to_purge.add(command.table_id)
 
     def mark_index(self, table_id: int, index: IndexDefinition) -> None:
-        """Mark an index if its table is marked."""
+        """Give an index an encryption mark if its table has one."""
         if index.kind is not IndexKind.GLOBAL:
             self.mark_like_table(table_id, index.index_id)
         elif table_id in self.tables:

@@ -45,8 +45,8 @@ class RegionOutbox(StreamRecords):
     def implied_version(self) -> bytes:
         """The version of an item that has no stored version.
 
-        The version's time is when the table became global. It is 0 once a horizon shows that all regions have these
-        items, and always in a strongly consistent table.
+        Its timestamp is the time at which the table became global. The timestamp is 0 instead in a strongly consistent
+        table, or once all regions are known to have these items (`horizon` is set).
         """
         stored = self.stored
         return encode_version(

@@ -1,9 +1,11 @@
 """A partition's replicated transaction state: its votes, and the idempotency tokens that it stores.
 
 A token is stored in its transaction's first partition. A transaction is closed once no other partition can need this
-partition's vote, so a committed transaction is closed only after all of its partitions have applied it. Invariants:
-applying is total and deterministic, so eviction depends only on the log. Only closed transactions are evicted, and
-`forgotten_time` then moves past their start time, so that a late request cannot cause a second vote.
+partition's vote. A committed transaction is therefore closed only after all of its partitions have applied it.
+
+Invariants: applying an entry never fails and is deterministic, so eviction depends only on the log. Only closed
+transactions are evicted. An eviction moves `forgotten_time` past the transaction's start time, so that a late request
+for that transaction cannot cause a second vote.
 """
 
 from __future__ import annotations

@@ -83,10 +83,11 @@ class FirstDirectories:
         self.ids = stored_directories(store)
 
     def compare(self, peer: str, ids: Mapping[str, int]) -> str:
-        """Adopt a connecting peer's directory ids. Return why the peer is refused, or an empty string.
+        """Merge the directory ids that a connecting peer knows. Return the reason to refuse the peer, or "" to accept
+        it.
 
-        Stops the process if the peer knows this node by another id. New ids enter the batch before the peer's messages
-        are handled, so they are on disk no later than the peer's log entries.
+        Stops the process if the peer has a different id for this node's directory. New ids are added to the write batch
+        before the peer's messages are handled, so the ids reach the disk no later than the peer's log entries.
         """
         if differing := _differing(self.ids, ids):
             if self._node_id in differing:

@@ -19,7 +19,7 @@ SAMPLES_MAX: Final = 2048
 
 
 def samples_of_spans(spans: Iterable[Span]) -> Iterator[Sample]:
-    """Yield evenly spaced samples for each span. A file with only one item collection yields a single hash."""
+    """Yield evenly spaced samples for each span. For a file with only one item collection, all have the same hash."""
     for first, end, size_bytes in spans:
         for place in range(SAMPLES_PER_SPAN):
             number = first + (end - first) * (2 * place + 1) // (2 * SAMPLES_PER_SPAN)

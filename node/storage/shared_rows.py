@@ -57,7 +57,7 @@ def share_of(scan: FrozenScan, section: Section, first_hash: bytes, end: bytes) 
 
 
 def delete_share(store: Store, prefix: bytes, first_hash: bytes, end: bytes) -> None:
-    """Add the deletion of the rows with hashes in [first_hash, end) to the batch, which must not hold such rows."""
+    """Delete the rows with hashes in [first_hash, end). The pending write batch must not contain any of those rows."""
     for section in (tables_section(prefix), tokens_section(prefix)):
         for head in heads_in(partial(store.scan, section.family), section):
             store.delete_range(section.family, *span(head, first_hash, end))

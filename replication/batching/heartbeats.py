@@ -94,7 +94,10 @@ class Heartbeats:
         self._is_repeating = self._is_quiescent and covered == len(self._groups)
 
     def repeat_round(self, now: float) -> bool:
-        """Repeat the last round if it is due. Returns False if a group has changed or a node has gone silent."""
+        """While the node is quiescent, resend the last heartbeats when they are due.
+
+        Returns False if the groups must be checked instead, because one may have changed or a peer has gone silent.
+        """
         if not self._is_repeating:
             return False
         since = now - _ROUNDS_MISSED * self._interval_s

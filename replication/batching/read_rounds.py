@@ -3,10 +3,12 @@
 A leader must confirm its leadership with a majority before it serves a strong read. In one turn, all groups of a node
 usually ask the same follower.
 
-Invariants: a response lists the groups in which the responder follows the requester, each with the requested term and
-round. Omitting a group is not a rejection. Each group counts its own confirmations (replication.raft.read_barrier). A
-request with a send time also asks for short leases, and a response grants them by echoing the time. Releases without
-short leases never echo it.
+Invariants: a response lists the groups in which the follower accepts the requester as leader, each with the requested
+term and round. Omitting a group is not a rejection. Each group counts its own confirmations
+(replication.raft.read_barrier).
+
+A request that includes its send time also asks for a short lease: the follower's promise not to vote for a moment. The
+follower grants the lease by echoing the time. Older Trizone versions, which have no short leases, never echo it.
 """
 
 from __future__ import annotations

@@ -222,7 +222,9 @@ class Progress:
         return is_probe and 0 < rejected_index <= self.acknowledged_index
 
     def rejected(self, index: int, retry_index: int) -> bool:
-        """Handle a rejection at `index`. Return False if the rejection is stale or only reports liveness."""
+        """Handle a rejection at `index`. Return False if it is stale, or only shows that the follower is alive (index
+        0).
+        """
         if self.has_lost_entries(index):
             # Keep the match index, because entries that were committed with this follower's help stay committed.
             self.acknowledged_index = max(0, retry_index - 1)

@@ -135,7 +135,9 @@ class RaftReplica:
         return {} if self.leader is None else self.leader.replicator.snapshots.progress()
 
     def last_unapplied_containing(self, part: bytes) -> int:
-        """The index of the newest unapplied entry that contains `part`, or 0 if none of the last few entries does."""
+        """The index of the newest unapplied entry that contains `part`, or 0. Only the last few entries are
+        searched.
+        """
         if not part:
             return 0
         size, applied_index = 0, self.engine.applied_index
@@ -177,7 +179,7 @@ class RaftReplica:
         return members.connected.intersection(members.other_voters) <= members.refused_transfer
 
     def expedite_commits(self) -> None:
-        """Treat every follower as if routers read from it, until it responds again."""
+        """Notify each follower of commits at once, as if it served reads, until its next acknowledgement."""
         for progress in self._followers().values():
             progress.expedite()
 
@@ -331,9 +333,9 @@ class RaftReplica:
     def inherit_leadership(self, parent_term: int) -> None:
         """Become the leader of a newly created child group, because this node leads the parent in `parent_term`.
 
-        The child starts in the term of the entry that created it, and every candidate campaigns in a later term. If the
-        parent is still in that term, no other node can claim it, so no votes are needed. Otherwise this replica
-        campaigns.
+        The child starts in the term of the split entry, and any candidate would campaign in a later term. If the parent
+        is still in the split entry's term, no other node can lead the child in that term, so no votes are needed.
+        Otherwise this replica campaigns.
         """
         if not self.election.may_lead:
             return

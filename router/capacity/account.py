@@ -147,10 +147,10 @@ class Account:
 
     @property
     def _is_unsettled(self) -> bool:
-        """Whether the shared buckets need an immediate update.
+        """Whether this router must update the shared buckets immediately.
 
-        A negative local stock lets other routers admit too much. A local stock from a frozen bucket, which never
-        refills, makes them admit too little.
+        If its stock is negative, it has spent units that the buckets still show, so other routers admit too much. If it
+        holds stock from a frozen bucket, which never refills, other routers admit too little.
         """
         if self.is_frozen:
             return any(self._stock.values())

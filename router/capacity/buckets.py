@@ -142,7 +142,7 @@ def draw(stored: Buckets | None, terms: Terms, request: Draw, now_ms: int) -> Gr
 
 
 def without_burst(stored: Buckets | None, terms: Terms, now_ms: int) -> Buckets:
-    """Return the buckets as of now, with each WHOLE bucket capped at one second of capacity."""
+    """Return the buckets as of now, with each table-wide or index-wide bucket capped at one second of capacity."""
     buckets, rules = _refilled(stored, terms, now_ms)
     buckets.whole = {rule.limit.value: min(rule.rate, buckets.whole[rule.limit.value]) for rule in rules.whole}
     return buckets

@@ -104,7 +104,7 @@ class _Head:
 
 
 class KnownSigner:
-    """Verifies requests that have the same credential, token, user agent and signed headers as a verified one."""
+    """Quickly verifies requests that repeat an earlier request's credential, token, user agent and SignedHeaders."""
 
     def __init__(self, signature: Signature, secret: str, caller: Caller, expires_ms: int, region: str) -> None:
         self.caller = caller

@@ -259,7 +259,9 @@ class Operations:
             self.failed(call, self._serialization_first(entry.validator, call.body, error))
 
     def _gated_entry(self, target: bytes) -> _Entry | None:
-        """Return the operation if the cluster has reached its level, and cache it, since levels never decrease."""
+        """Return the operation if the cluster level is high enough for it. Cache it then, since the level never
+        falls.
+        """
         entry = self._gated.get(target)
         if entry is None or self.services.copy.level < self._served.levels[entry.name]:
             return None

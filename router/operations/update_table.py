@@ -45,7 +45,7 @@ _IMMEDIATE: Final = frozenset(
 
 
 def update_table(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Validate and apply an UpdateTable request. The response is sent once this router's catalog copy shows it."""
+    """Validate and apply an UpdateTable request. Respond once this router's catalog copy shows the change."""
     check_update_table(request)
     if "ReplicaUpdates" in request:
         if services.copy.level < REGIONS_LEVEL:

@@ -112,7 +112,9 @@ class CatalogCopy:
     def watch(
         self, is_met: Callable[[TablesByName], bool], callback: Callable[[bool], None], deadline_s: float
     ) -> None:
-        """Call `callback(True)` once `is_met` holds, or `callback(False)` at the deadline or at the watch limit."""
+        """Call `callback(True)` once `is_met` holds, or `callback(False)` at the deadline or if too many watches
+        exist.
+        """
         if is_met(self.tables):
             callback(True)
         elif len(self._watches) >= limits.TABLE_WATCHES_MAX:

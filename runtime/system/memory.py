@@ -24,10 +24,10 @@ _CGROUPS: Final = Path("/sys/fs/cgroup")
 def process_memory_bytes(
     processes: int, *, proc: Path = _PROC, cgroups: Path = _CGROUPS, uses_linux: bool = USES_LINUX
 ) -> int:
-    """Return the memory that this process may use, given the number of cluster processes on its machine.
+    """Return the memory that this process may use, given the number of cluster `processes` on its machine.
 
-    Those processes share the machine's memory, and the limit of a control group inherited from the parent. The limits
-    of `ulimit` and of a separate control group, as in a container, apply to this process alone.
+    The machine's memory is divided among the `processes`, and so is the limit of a control group that the parent
+    process is also in. A `ulimit`, or the limit of a separate control group such as a container's, is not divided.
     """
     if not uses_linux:
         # Imported here because it adds 20 ms to a start. macOS has no control groups and does not enforce `ulimit -v`.

@@ -38,7 +38,10 @@ class ResetBridge(LoopBridge):
         self._cache_nodes = CacheNodes(cluster.settings.dax, cluster.cluster_id, cluster.certificates)
 
     def reset(self, caller: Caller, body: Json) -> bytes:
-        """Empty the cluster. Returns the former `tables`, the `emptied` tables and a `warning`. Raises Refusal."""
+        """Empty the cluster. Raises Refusal.
+
+        The JSON response has `tables` (all that existed before), `emptied` (those that still exist) and a `warning`.
+        """
         request = _request_of(body)
         if not request.keeps_backups and not caller.principal.is_root:
             raise Refusal(HTTPStatus.FORBIDDEN, "only the root user may delete all backups and KMS keys")

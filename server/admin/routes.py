@@ -145,7 +145,7 @@ def schedule_needs(request: Mapping[str, Any], region: str) -> list[Need]:
 
 
 def without_tables(snapshot: dict[str, Any]) -> dict[str, Any]:
-    """Remove all table names from a snapshot, for a principal that may not read all SUMMARIZED reports."""
+    """Remove all table names from a snapshot, for a principal that may not read every report that it summarizes."""
     history = snapshot["history"]
     return snapshot | {
         "problems": [one for one in snapshot["problems"] if one["page"] in ("cluster", "dax")],

@@ -26,7 +26,7 @@ from wire.levels import SPLITS_LEVEL, needs_finished_upgrade
 
 
 class SplitBridge(LoopBridge):
-    """Serves /api/split and /api/key-hash. Both methods raise Refusal."""
+    """Request a split of `partition` at `first_hash`, and return the `child`'s id. The split runs in the background."""
 
     def split(self, request: Json) -> bytes:
         """Plan the split of `partition` at `first_hash`. Returns the `child`; the split follows in the background."""

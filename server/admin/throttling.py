@@ -49,7 +49,9 @@ class ThrottlingBridge(LoopBridge):
         return orjson.dumps(self._run(describe_throttling(self._cluster)))
 
     def switch(self, request: Json) -> bytes:
-        """Set a switch, and wait until it is in effect everywhere."""
+        """Switch throttling on or off, and wait for the routers. The response lists those that are still
+        `unconfirmed`.
+        """
         report = self._run(set_throttling(self._cluster, request, self._own_region))
         return orjson.dumps(report | {"unconfirmed": self._await_routers(self._cluster.copy.version)})
 

@@ -1,4 +1,7 @@
-"""Reconstructs a table at a past time from a base and later changes. Blocking. Holds one object per run in memory."""
+"""Reconstructs a table at a past time from a base (a full copy) and the runs of later changes. Blocking.
+
+Only one archive object of each run is in memory at a time.
+"""
 
 from __future__ import annotations
 

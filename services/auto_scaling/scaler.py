@@ -1,7 +1,8 @@
 """Evaluates scaling policies and changes capacity, in every process that counts consumption.
 
 There is no leader or lease: a change is conditional on the table's revision, and is decided again after a conflict.
-Invariant: a task runs only while a target has had recent requests in this process, or may still scale in.
+Invariant: the background task exists only while some scaling target has had recent requests in this process, or may
+still need scaling in.
 """
 
 from __future__ import annotations

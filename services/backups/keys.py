@@ -110,7 +110,7 @@ def backup_store(cluster: Cluster, manifest: Manifest, data_keys: list[UsableKey
 
 
 def key_id(key: ObjectKey | None) -> str | None:
-    """Return the ENCRYPTED_WITH value for a key. All versions of the root key have the same value."""
+    """Return the id that a job's progress stores for `key` under ENCRYPTED_WITH. All root key versions share one id."""
     return key.wrapped.id if isinstance(key, UsableKey) else key and ROOT_KEY_ID
 
 

@@ -30,7 +30,10 @@ log = get_logger()
 
 
 class Recording:
-    """A recording under one lease. The worker's copy of the catalog must be newer than the job."""
+    """The archiving of one table's changes, as done by the worker that holds the job's lease.
+
+    Call `cluster.confirm()` before creating it, because the worker's catalog copy must be newer than the job.
+    """
 
     def __init__(self, context: Context, lease: Lease, root: str) -> None:
         self.cluster, self.job_list, self.lease = context.cluster, context.job_list, lease

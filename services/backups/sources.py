@@ -42,7 +42,10 @@ class ClosableStore:
 
 @asynccontextmanager
 async def open_source(context: Context, lease: Lease) -> AsyncIterator[Replay]:
-    """Wait until the archive has the source, and yield a replay whose reads stop with the block. Raises Damaged."""
+    """Wait until the archive has the data that the job reads, and yield a Replay of that data. Raises Damaged.
+
+    The Replay can no longer read once the `async with` block has ended.
+    """
     cluster, source = context.cluster, lease.job.spec["source"]
     time, since = end_of_ms(source["time_ms"]), source["since_ms"] and end_of_ms(source["since_ms"])
     job, chain = await _closed_chain(context, source, time)

@@ -111,7 +111,7 @@ def _next_sizes(items: Iterator[tuple[bytes, bytes]]) -> list[int]:
 
 
 async def publish(recording: Recording) -> None:
-    """Write the manifest and the record of the sealed backup, if there is one, and end the stream."""
+    """If the job's progress has a finished manifest, write it and add the backup's record. Then end the stream."""
     cluster, progress = recording.cluster, recording.progress
     if recording.table is None:
         return

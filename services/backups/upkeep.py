@@ -76,7 +76,10 @@ async def _purge(cluster: Cluster, backup: Backup) -> None:
 
 
 async def _may_be_published_again(cluster: Cluster, backup_id: str) -> bool:
-    """Whether the job that made a deleted table's last backup is unfinished. It would add a missing record again."""
+    """Whether an unfinished recovery job made this backup, which is then the last backup of a deleted table.
+
+    If the backup's record were removed now, that job would add it again.
+    """
     jobs = await cluster.jobs.all_of(RECOVERY, unfinished=True)
     return any(job.progress.get("backup_id") == backup_id for job in jobs)
 

@@ -1,7 +1,7 @@
-"""Deletes expired history, and all items of deleted tables and global indexes.
+"""Deletes expired capacity history, and the entire history of deleted tables and global indexes.
 
-Every step is idempotent, and any number of processes may run it at once. Invariant: an id that this process's catalog
-has not assigned yet is never mistaken for a deleted one.
+Every step is idempotent, and any number of processes may run it at once. Invariant: a table or index that is newer than
+this process's catalog copy is never mistaken for a deleted one.
 """
 
 from __future__ import annotations

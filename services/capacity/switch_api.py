@@ -28,9 +28,10 @@ async def describe_throttling(cluster: Cluster) -> Json:
 
 
 async def set_throttling(cluster: Cluster, request: Json, own_region: str) -> Json:
-    """Set the `state` of one `table`, or of all tables. Returns the report of `describe_throttling`.
+    """Set the throttling `state` of one `table`, or of the cluster. Returns the report of `describe_throttling`.
 
-    The state `default` removes the switch. With `keep_tables`, setting the cluster's switch keeps per-table switches.
+    The state `default` removes an earlier override. Setting the cluster's state also removes the tables' overrides,
+    unless `keep_tables` is set.
     """
     given = checked_request(request)
     await cluster.confirm()

@@ -71,7 +71,10 @@ def insights_of(resource: Resource) -> Insights:
 
 
 def settings_with(resource: Resource, mode: str | None, now_ms: int) -> dict[str, Any]:
-    """Return the table's settings with the resource in `mode` (None disables). Rules common to both modes are kept."""
+    """Return the table's settings with Contributor Insights for `resource` set to `mode`, or disabled by None.
+
+    A rule that exists in both the old and the new mode keeps its creation time, which is part of its name.
+    """
     states = {one.resource_id: insights_of(one) for one in resources_of(resource.table)}
     # The time is part of a rule's name, which must be unique even if it was shortened.
     now_ms = max(now_ms, *(state.updated_ms + 1 for state in states.values()))

@@ -29,7 +29,10 @@ class Step(NamedTuple):
 
 
 def steps_of(lines: Iterator[Line], text_bytes_max: int = FILE_TEXT_BYTES_MAX) -> Iterator[Step]:
-    """Compress lines into one or more files. Also yields within a file, because a thread cannot be cancelled."""
+    """Compress lines into one or more files, and yield a Step for each finished file.
+
+    Also yields a Step every STEP_BYTES of input, so that the caller can stop: a running thread cannot be cancelled.
+    """
     line, key = next(lines, None), b""
     while True:
         packer, packed = zlib.compressobj(_LEVEL, wbits=_GZIP_BITS), BytesIO()

@@ -1,7 +1,7 @@
 """Tracks how much of each partition has been sent to each peer. Stored in the job's progress. Pure.
 
-Invariant: a partition's cursor also covers its descendants that have no cursor yet. The cursors of one peer therefore
-always cover the ring, and they are saved together.
+Invariant: until a partition that was split off has a cursor of its own, its ancestor's cursor covers it. The cursors of
+one peer therefore always cover the whole hash ring, and they are saved together.
 """
 
 from __future__ import annotations

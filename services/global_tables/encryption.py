@@ -1,6 +1,7 @@
 """Encrypts all members of a global table, and gives each replica its KMS key.
 
-Invariant: a request changes keys or adds members only after their regions have started encryption and accepted them.
+Invariant: before a request changes a member's key or adds a member to an encrypted table, the member's region has
+started encryption and accepted the key.
 """
 
 from __future__ import annotations

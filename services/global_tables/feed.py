@@ -46,7 +46,10 @@ class Feed:
     def __init__(
         self, sender: Sender, peer: catalog_pb2.Member, partition: int, cursors: Cursors, page_slots: asyncio.Semaphore
     ) -> None:
-        """`cursors` must cover the current map. `page_slots` limits the pages held by all feeds to this peer."""
+        """`cursors` must have a cursor for every current partition. All feeds to `peer` share `page_slots`.
+
+        Each page that a feed holds in memory takes one slot.
+        """
         self.partition = partition
         self.cursor = cursor = cursors.by_partition[partition]
         self.copied_items = 0

@@ -22,7 +22,10 @@ from wire import catalog_pb2 as pb
 
 
 def plan_following(table: TableInfo) -> TableChange | None:
-    """Return the next change toward the shared settings, or None. Adds or deletes one index at a time."""
+    """Return the next change that aligns a replica with its global table's shared settings, or None.
+
+    One change adds or deletes at most one index.
+    """
     group = table.global_table
     if group is None or not table.is_active:
         return None

@@ -57,7 +57,10 @@ def new_outbox(cluster: Cluster, table_name: str, group: pb.GlobalTable) -> pb.S
 
 
 def plan_joining(cluster: Cluster, table: TableInfo, group: pb.GlobalTable) -> TableChange:
-    """Return the change that makes an ordinary table a member of `group`. The first member shares its settings."""
+    """Return the change that makes an ordinary table a member of the global table `group`.
+
+    If the table is the first member, its settings become the group's shared settings.
+    """
     founding = {} if own_member(group).source_id else values_of(table) | founding_values(table, group)
     share(group, founding | scaling_values(table, group), cluster.clock.wall_ms())
     change = TableChange(global_table=group, enable_streams=[new_outbox(cluster, table.name, group)])

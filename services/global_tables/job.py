@@ -27,7 +27,7 @@ CLOSING_MS_MAX: Final = 7 * DAY_MS
 
 
 async def run(context: Context, lease: Lease) -> None:
-    """Run a member's replication and lifecycle, then clean up after its departure. Safe to cancel at any point."""
+    """Replicate for one member of a global table until it has left, then clean up. Safe to cancel at any point."""
     cluster, name, member_id = context.cluster, lease.job.spec["table_name"], int(lease.job.id, 16)
     find = partial(find_replica, cluster, lease.job.spec["region"], name, member_id)
     await cluster.confirm()

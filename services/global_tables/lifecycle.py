@@ -135,7 +135,9 @@ class Membership:
         return self._wait_for_leavers.is_over(observed, polled, self._cluster.clock.monotonic())
 
     async def _may_end(self, shipper: Shipper, table: TableInfo, group: pb.GlobalTable, lost: set[int]) -> bool:
-        """Whether this leaving member has handed over its writes, or cannot reach any ACTIVE peer to take them."""
+        """Whether this leaving member may go: it has handed over its writes, or cannot reach any ACTIVE peer to take
+        them.
+        """
         own, heirs = own_member(group), heirs_of(group)
         lacking = {one.id for one in heirs if not shipper.has_handed_over(one.id, epoch_of(group))}
         if not lacking or not (own.is_copied or own.table_uuid):

@@ -105,7 +105,10 @@ class Text:
         return self._buffer[self._at : self._at + count]
 
     def windows(self) -> Iterator[tuple[str, bool]]:
-        """Yield growing lookaheads up to the record limit, each with whether it reaches the end. Raises Unreadable."""
+        """Yield ever longer previews of the unread text, up to the size limit of a record. Raises Unreadable.
+
+        Each preview comes with whether it reaches the end of the text.
+        """
         for count in _WINDOWS:
             window = self.peek(count)
             self._scan_budget -= max(0, len(window) - _WINDOWS[0])

@@ -1,6 +1,7 @@
-"""The router's side of services.jobs.delivery_reports: logs deliveries to stream functions and requests duplicates.
+"""The router's side of services.jobs.delivery_reports: reads the worker's reports of calls to stream functions.
 
-Invariant: each requested duplicate counts in `Injector.redeliveries` until it is reported or the worker exits.
+The router logs each delivery, and asks the worker to repeat it if a fault rule matches. Invariant:
+`Injector.redeliveries` counts each requested repeat until the worker reports on it or exits.
 """
 
 from __future__ import annotations

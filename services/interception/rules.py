@@ -142,7 +142,7 @@ class RuleState:
         return self.rule.kind in LAGGING and self._writes > self.rule.skip_writes and not self.is_used_up
 
     def selects(self, operation: str, facts: RequestFacts, region: str = "", attempt: int = 1) -> bool:
-        """Count a request, and return whether it should get the fault."""
+        """Return whether a request should get the fault. A request that matches the rule is counted either way."""
         rule, is_spared = self.rule, facts.shape in self._spared
         self._spared.discard(facts.shape)
         if not self._fits(operation, facts, region):

@@ -36,7 +36,9 @@ def _digest(value: object) -> str:
 
 @dataclass(frozen=True, slots=True)
 class TokenClaim:
-    """A request's claim on its ClientToken. The job of the request must have `spec_members` in its spec."""
+    """A request's claim on its ClientToken. To record the claim, the caller adds `spec_members` to the new job's
+    spec.
+    """
 
     token: str
     parameters: str

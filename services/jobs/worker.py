@@ -62,7 +62,9 @@ class Worker:
             lease.stopping.set()
 
     async def run(self) -> int:
-        """Run jobs until there has been no work for a while. Return the last catalog version, or 0 after `stop`."""
+        """Run jobs until idle for a while, and return the catalog version seen last. Return 0 if `stop` ended the
+        run.
+        """
         context, now_s = self._context, self._context.clock.monotonic
         idle_s = IDLE_OPERATIONS * context.settings.timeouts.operation_ms / 1000
         busy_s, indicators = now_s(), work_indicators(context.copy)

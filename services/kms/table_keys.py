@@ -1,6 +1,7 @@
 """The KMS keys of tables: creates their data keys, and records in the catalog whether the KMS still accepts them.
 
-Invariant: only a response from the KMS that holds a table's key makes the table inaccessible.
+Invariant: a table becomes inaccessible only if the KMS that holds its key refuses the key. An unreachable KMS is not
+enough.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Encodes binary values for PutRecords, and decides which entries to resend after Kinesis rejects some.
 
-Invariant: the last copy of each of an item's records reaches Kinesis in the order of the changes.
+Invariant: Kinesis may receive a record twice, but if only each record's last arrival is counted, the records of an item
+arrive in the order of its changes.
 """
 
 from __future__ import annotations

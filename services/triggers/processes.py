@@ -61,7 +61,7 @@ class _Output:
         self._listen_soon()
 
     def drain(self) -> None:
-        """Pass on what has been printed so far, so that it precedes the outcome of the call."""
+        """Forward the output that the function has printed so far, so that it appears before the call's outcome."""
         self._timer.cancel()
         self._read()
 

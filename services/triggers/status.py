@@ -51,7 +51,7 @@ class TriggerStatus:
             log.warning(FAILED, trigger=self._id, reason=WITHHELD if self._is_encrypted() else reason)
 
     def declined(self, reason: str) -> None:
-        """Record that this worker cannot run the trigger. This remains the result until some worker can."""
+        """Report that this worker cannot run the trigger. The status shows `reason` until some worker can run it."""
         self.error(reason)
         self._progress["declined"] = True
 

@@ -133,9 +133,9 @@ class CoreRun:
         return f"no {action.value} of {', '.join(failing)} succeeds {when}" if failing else ""
 
     def _excused_founders(self) -> set[int]:
-        """Return the initial partitions from which the stopped groups descend.
+        """Return the initial partitions whose descendants need not recover, because one of those groups has stopped.
 
-        A stopped group blocks its parent's moves and its children's creation, so the whole family is exempt.
+        A stopped group may stay leaderless, which blocks its parent's moves and the creation of its children.
         """
         return {self.cluster.checks.ranges.founder_of(group_id) for group_id in self._stopped}
 

@@ -1,4 +1,4 @@
-"""The `backups` workload, including its transfers, adapted to the table that has every feature."""
+"""Runs the `backups` workload (account transfers, backups and restores) on the table that has every feature."""
 
 from __future__ import annotations
 

@@ -43,7 +43,10 @@ def choose_faulty_minority(cluster: Cluster, rng: random.Random) -> list[Machine
 
 
 def _voters(cluster: Cluster, disks: Disks) -> Iterator[tuple[int, tuple[str, ...]]]:
-    """Yield every set of voters that a group may use to count a quorum, even if no disk has the group any more."""
+    """Yield (group id, voters) for each membership under which a group might count a quorum.
+
+    That includes the voters of each group's newest commit, even if no disk holds the group any more.
+    """
     for group_id, commit in cluster.checks.majorities.newest.items():
         yield group_id, commit.voters
     for group_id in groups_on(disks):

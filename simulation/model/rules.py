@@ -132,7 +132,9 @@ def _split_record(entry: Log) -> log_pb2.Split:
 def next_step(
     node: str, parent: Replica, child: Replica, catalog: Catalog, ready: tuple[str, ...]
 ) -> move_steps.Step | None:
-    """Return the next step that the parent's leader takes for a move. Followers in `ready` are nearly caught up."""
+    """Return the step that the parent's leader takes next to move the parent. `ready` followers are nearly caught
+    up.
+    """
     assert parent.log is not None
     entry, real = parent.log.split_entry, _real_catalog(catalog)
     split = entry and _split_record(entry)

@@ -106,7 +106,7 @@ class Versions:
     def wrong_winners(self, region: Region) -> Iterator[str]:
         """Describe each item whose value differs from the write with the highest version.
 
-        A removed member's higher version is accepted but not required, because it may never have been shipped.
+        The item may instead hold a later write by a removed member, which may or may not have shipped that write.
         """
         table = region.table()
         members, rows = table.global_table.members, region.rows(table.table_id)

@@ -59,7 +59,7 @@ class Backups(Transfers):
         self._reported_earliest_ms: set[int] = set()
 
     def address_of(self, account: Account) -> dict[str, Any]:
-        """Keep all accounts in one table, because a backup covers a single table."""
+        """Return an account's table and key. All accounts are in one table, because a backup covers a single table."""
         name = {"S": "/".join(account)}
         return {"TableName": self.table, "Key": {"g": name, "k": name}}
 

@@ -58,7 +58,7 @@ class RecordingFunction:
         return self.records
 
     async def run_job(self, context: Context, lease: Lease) -> None:
-        """Run the mapping's job. Workers call this instead of services.triggers.functions.run."""
+        """Deliver the stream's records to this function. Replaces services.triggers.functions.run in the workers."""
         await StreamConsumer(
             Delivery(context, lease, self._policy, self, TriggerStatus(lease.job, context.clock))
         ).run()

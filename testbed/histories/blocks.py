@@ -104,7 +104,7 @@ def _two_earliest(order: _Order, admitted: int, waiting: Sequence[int]) -> tuple
 
 
 def _ready(order: _Order, state: _State) -> list[int]:
-    """Return the waiting blocks that no unplaced block must precede, sorted by deadline."""
+    """Return the waiting blocks that can be placed next without violating real-time order, earliest deadline first."""
     one, two = _two_earliest(order, state.admitted, state.waiting)
     limit, own_limit = order.must_end(one), order.must_end(two)
     ready = [

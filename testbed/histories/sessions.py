@@ -159,7 +159,10 @@ class _RegisterVersions:
         return "written later" if read.observed in self.invoked_at else "never written"
 
     def limit(self, read: Call) -> float:
-        """Return when the value that `read` saw became known. An empty read uses the last possible deletion."""
+        """Return the earliest time at which a completed call showed the value that `read` saw.
+
+        If the read found no item, return the latest end of any deletion that began before the read returned.
+        """
         if read.observed is not None:
             return self.known_at[read.observed]
         return max((returned for invoked, returned in self.deletions if invoked <= read.returned_at), default=-math.inf)

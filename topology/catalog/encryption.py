@@ -1,7 +1,7 @@
 """Applies catalog commands to the encryption state of the cluster and its tables (docs/decisions/0037).
 
 The functions modify the message that they are given, so callers pass a copy. Invariant: a table reaches the state
-ENCRYPTED only when it has no global index whose keys contain partition keys.
+ENCRYPTED only when none of its global indexes has plaintext partition key values in its stored keys.
 """
 
 from __future__ import annotations

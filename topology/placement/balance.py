@@ -122,10 +122,11 @@ def next_commands(
     leaderless: Set[int] = frozenset(),
     failed_receivers: Mapping[int, Set[str]] = MappingProxyType({}),
 ) -> list[pb.CatalogCommand]:
-    """Return the moves to start or cancel now, or else the commands that place a split's child or complete a join.
+    """Return the catalog commands to issue now.
 
-    `sizes` holds each partition's estimated bytes, and `leaders_az` comes from the settings. `failed_receivers` lists
-    the destinations already tried for each partition whose new replica does not respond to its leader.
+    Starting or cancelling moves comes first, then placing the child of a split, then completing a node's join. `sizes`
+    holds each partition's estimated bytes, and `leaders_az` comes from the settings. `failed_receivers` has an entry
+    for each partition whose new replica does not respond to the leader: the nodes already tried as its destination.
     """
     is_steady = all(node.state == pb.NODE_ACTIVE and not node.lost for node in catalog.nodes)
     if is_steady and not _has_unsettled_children(catalog):
@@ -206,8 +207,8 @@ def _candidates(plan: _Plan) -> Iterator[tuple[int, str, str]]:
 def _placement(plan: _Plan, child: pb.Partition, spare_nodes: list[str], leaders_az: str) -> list[pb.CatalogCommand]:
     """Return the commands that place a split's child: move a replica, move its leadership, or leave it in place.
 
-    The list is empty if the placement has to wait. `spare_nodes` have spare CPU time, and are given only for splits by
-    load.
+    The list is empty if the placement has to wait. `spare_nodes` lists the nodes with spare CPU time if load caused the
+    split, and is otherwise empty.
     """
     replicas, leader = tuple(child.replicas), child.preferred_leader
     if spare_nodes:

@@ -28,7 +28,9 @@ class Refused(Exception):
 
 
 def layout_of(catalog: pb.Catalog) -> pb.Catalog:
-    """Return a copy of the catalog with only its nodes, its partitions and any hold on the followers."""
+    """Return the catalog's nodes and partitions only. Its replica delay is kept if it is HELD_MS (a stale-read
+    fault).
+    """
     return pb.Catalog(
         version=catalog.version,
         level=catalog.level,

@@ -77,7 +77,9 @@ def fetch_shards(
     partitions: Sequence[int] | None,
     on_results: Callable[[ShardsByPartition], None],
 ) -> None:
-    """Fetch shards from the leaders of `partitions` (None for all). This also adds their children to the map."""
+    """Fetch shards from the leaders of `partitions` (None for all). Splits that they report update the partition
+    map.
+    """
     splits = _map(services).splits
 
     def decode(results: dict[int, bytes]) -> None:

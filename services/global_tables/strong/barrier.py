@@ -1,6 +1,7 @@
-"""Makes strong reads wait until the local replica has every write that any region has acknowledged or exposed.
+"""Makes strong reads wait until the local replica has every write that any region has acknowledged or let be read.
 
-Invariant: a majority is queried for the end of the journal after the read arrives. Waiting reads share one query.
+Invariant: each read relies on a majority query for the end of the journal that began after the read arrived. Reads that
+wait together share one query.
 """
 
 from __future__ import annotations
@@ -108,9 +109,10 @@ class Barrier:
                 await choose(self._quorum, entries[slot])
 
     async def _submit_no_op(self, slot: int) -> None:
-        """Submit a no-op write to decide `slot`, whose ballot has been superseded.
+        """Submit a no-op write to decide `slot`, whose entry was proposed under a ballot that is now superseded.
 
-        Choosing any new entry decides all earlier slots, so stop waiting if another region's entry is chosen first.
+        Choosing any new entry decides all earlier slots. The wait therefore also ends if another region's entry is
+        chosen before the no-op.
         """
         ended = asyncio.Event()
         no_op = data_pb2.Operation(kind=data_pb2.CHECK, request_id=self._site.rng.randbytes(16))

@@ -57,7 +57,7 @@ class Draft:
                     self.to_try.append(write)
 
     def add_retried(self, entry: pb.JournalEntry) -> None:
-        """Copy the results of retried writes from `entry`, the entry in `retried_slot`."""
+        """Copy the results that `entry` already holds for the retried writes. `entry` is the one in `retried_slot`."""
         self.results.update(zip(entry.request_ids, pb.JournalBody.FromString(entry.body).verdicts, strict=True))
 
     def add_tried(self, tried: Mapping[int, pb.TriedWrite], large_bytes_max: int) -> int:

@@ -1,7 +1,7 @@
 """Brings a replica up to date with its journal. Any number of processes may do so at once.
 
-Invariants: only chosen entries are merged, and in journal order, so that a stream misses no write. A row's version is
-its slot and its position in the entry.
+Invariants: only chosen entries are merged into the replica. They are merged in journal order, so that the table's
+stream misses no write. A row's version consists of its entry's slot and the row's position in that entry.
 """
 
 from __future__ import annotations

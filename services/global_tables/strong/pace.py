@@ -1,4 +1,4 @@
-"""Estimates the cost of a proposer's rounds, to decide how much to put into one and how long it will take. Pure.
+"""Estimates how long a proposer's next Paxos round will take, and how many bytes of writes it may carry. Pure.
 
 Rounds are sized to take a quarter of the submission timeout, so a small write never waits long behind large ones.
 """

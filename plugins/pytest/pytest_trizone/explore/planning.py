@@ -1,4 +1,4 @@
-"""Chooses the faults that could change the result of a request, and the few tests in which to try each. Pure."""
+"""Plans the reruns: which faults could change a request's result, and in which tests to try each fault. Pure."""
 
 from __future__ import annotations
 
