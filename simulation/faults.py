@@ -204,7 +204,7 @@ class Faults:
 
     # ------------------------------------------------------------------ victims
     def _victim(self) -> Machine:
-        """Return the target of an aimed fault, or else a random machine, preferring those that lead a group."""
+        """Return `_target` if it is set. Otherwise pick a random machine, preferring those that lead a group."""
         if self._target is not None:
             return self._target
         leaders = [

@@ -1,8 +1,8 @@
 """The final check that all replicas hold the same items.
 
 It runs when no fault is active, no client writes and no replica lags. A router serves eventually consistent reads from
-its nearest replica, so reading through every router covers each node with a router in its AZ. If one of those nodes
-served no read, the check is undecided.
+its nearest replica. Reading through every router therefore reaches each node that shares an AZ with a router. If one of
+those nodes served no read, the check is undecided.
 """
 
 from __future__ import annotations

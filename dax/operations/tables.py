@@ -96,7 +96,10 @@ class Tables(Protocol):
 
 
 def is_replaced(tables: Tables, table: TableInfo) -> bool:
-    """Whether the table was deleted or recreated. Ids are never reused, so if not, earlier requests went to it."""
+    """Whether `table` has been deleted or recreated.
+
+    Table ids are never reused, so False proves that the requests since `table` was looked up went to that same table.
+    """
     current = tables.current(table)
     return current is None or current.table_id != table.table_id
 

@@ -47,7 +47,7 @@ def _batch_changes(tables: Mapping[str, TableInfo], requested: Json) -> list[_Ch
 
 
 class Writes:
-    """Coroutines raise DynamoError. They must not be cancelled while the node serves clients."""
+    """The write operations of DAX. They raise DynamoError, and must not be cancelled while the node serves clients."""
 
     def __init__(self, node: CacheNode, cache: ItemCache, tables: Tables) -> None:
         self._node = node

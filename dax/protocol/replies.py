@@ -43,7 +43,7 @@ ListIds = Mapping[tuple[str, ...], int]
 
 @dataclass(frozen=True, slots=True)
 class EncodedItem:
-    """An item from the cache, already encoded. A response may contain it in place of any unprojected item."""
+    """An already encoded item from the cache. A response may use it instead of an `Item` if no projection applies."""
 
     key: bytes
     item: bytes

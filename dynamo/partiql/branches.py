@@ -48,7 +48,7 @@ class Branch:
 
 
 class BranchFinder:
-    """Finds the branches of a WHERE clause for the key schema of one table or index."""
+    """Splits a WHERE clause into branches, each with one partition key value of the table or index that is read."""
 
     def __init__(self, partition: KeyAttribute, sort: KeyAttribute | None, values: Item) -> None:
         self._partition = partition

@@ -1,6 +1,7 @@
 """Applies faults to one cluster, and waits until they have taken effect or ended.
 
-Invariant: a delay or a throttle that cannot be changed without a majority is changed as soon as there is one again.
+Invariant: changing a delay or a throttle needs a majority of nodes. Without one, the change is postponed until the
+majority is back.
 """
 
 from __future__ import annotations

@@ -45,9 +45,10 @@ def mentions_service(path: Path) -> bool:
 
 
 def scan_service(service: Path, inputs: Inputs) -> dict[Path, bool]:
-    """Declare the parameters that a service mentions, and return the files that it mentions. Nothing is evaluated.
+    """Declare the parameters that a Serverless service file mentions, and return the files that it mentions.
 
-    A variable in a path matches any text. A file maps to True if some path names it without a variable.
+    Nothing is evaluated, so a variable in a path matches any text. A file maps to True if some path names it without a
+    variable.
     """
     found: dict[Path, bool] = {}
     seen: set[str] = set()

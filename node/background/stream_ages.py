@@ -18,7 +18,10 @@ GRACE_S: Final = 300.0
 
 
 class StreamAges:
-    """Tracks the age of one stream's records in one partition, with about TRIM_SLACK samples."""
+    """Tracks how old one stream's records in one partition are, by sampling the stream's position over time.
+
+    About TRIM_SLACK samples cover the retention period.
+    """
 
     def __init__(self, position: int, now_s: float) -> None:
         self._first_s, self._first_position = now_s, position

@@ -23,7 +23,7 @@ CHECK_S: Final = 0.25
 
 
 def backfill_rates(catalog: pb.Catalog, settings: CapacitySettings) -> dict[int, float]:
-    """Return the write units per second for one partition, by the id of each index that is paced.
+    """Return the write units per second that a backfill may use in one partition, by the id of each paced index.
 
     The indexes of a restore or an import are not paced, because their table is not ACTIVE yet. Neither are the unnamed
     indexes that encryption rebuilds.

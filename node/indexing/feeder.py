@@ -38,7 +38,7 @@ Outbox = Mapping[int, deque[OutboxRecord]]
 
 
 class FeedBatch(NamedTuple):
-    """The records that may be sent to a target now. The sender may send only a prefix of them."""
+    """The outbox records that may be sent to a target partition now. The sender may send just the first few."""
 
     target: int
     node: str

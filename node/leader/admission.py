@@ -209,7 +209,10 @@ class WriteQueue:
         return late
 
     def next_batch(self) -> WriteGroup | None:
-        """Remove and return the next group: deferred, urgent, small, then large. None if no group may go now."""
+        """Remove and return the next group of writes, or None if no group may be evaluated now.
+
+        A deferred group comes first, then the urgent operations, then small writes, and then large writes.
+        """
         if not self._waiting or self._is_paused:
             return None
         deferred = self._deferred

@@ -77,7 +77,7 @@ class DeferringRecords(StreamRecords):
 
     # ------------------------------------------------------------------ applying entries
     def add_timed(self, key: bytes, item: bytes, commit_time: int, hybrid_time: int) -> None:  # noqa: ARG002
-        """Buffer a change until `end_entry`, because the deferred rows must be stored before it."""
+        """Buffer a change until `end_entry`, because all deferred rows must be stored before this change is."""
         self._changes.append(encode_timed_write(key, item, commit_time))
 
     def end_entry(self, hybrid_time: int, log_index: int, payload: bytes, skipped: frozenset[int]) -> None:

@@ -68,7 +68,7 @@ class EncryptionMarks:
             self._mark(rows_id, self._layouts[table_id], is_final=False)
 
     def mark_values(self, rows_id: int) -> None:
-        """Mark rows whose values are encrypted but whose keys are stored unchanged."""
+        """Mark the rows under `rows_id` as having encrypted values. Their keys are stored unchanged."""
         self._mark(rows_id, keyspace.OPAQUE_ROWS, is_final=False)
 
     def _mark(self, rows_id: int, layout: int, *, is_final: bool) -> None:

@@ -119,7 +119,7 @@ class RequestMemory:
         self.set_forgotten_time(prefix, self.forgotten_time)
 
     def set_forgotten_time(self, prefix: bytes, hybrid_time: int) -> None:
-        """Record that a write issued up to `hybrid_time` may have been applied even if its id is not here."""
+        """Record that the request ids of writes issued up to `hybrid_time` may be missing, even for applied writes."""
         self.forgotten_time = hybrid_time
         self._store.put(_OUTBOX, prefix + keyspace.FORGOTTEN, hybrid_time.to_bytes(8, "big"))
 

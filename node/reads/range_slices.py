@@ -115,7 +115,9 @@ class RangeSlices:
             self._call_back()
 
     def drop(self, rows: Rows) -> None:
-        """Reject the reads of a replica that is being deleted. Their pages would be truncated but look complete."""
+        """Reject the reads of a replica that is being deleted. Otherwise they would return partial pages as
+        complete.
+        """
         for reads in (self._waiting, self._open, self._in_thread):
             dropped = [read for read in reads if read.rows is rows]
             for read in dropped:

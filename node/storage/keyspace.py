@@ -1,20 +1,22 @@
-"""The layout of a group's keys in the store.
+"""The layout of a group's keys in the store. The numbers in parentheses are sizes in bytes.
 
 A physical key is the prefix `group(4) generation(4)` followed by a logical key, which starts with `table id(8)`. The
 generation is local to a replica. A snapshot is staged under the next generation and becomes current through one META
 write, so a crash leaves either the old or the new state intact. By column family:
+
 - DATA: `table id(8) item key`. An index is stored like a table, under its own id. The item versions of a global table
   are under the stream id of its outbox. Table 0 holds the partition's own few records, which are cached in memory.
-- HISTORY: the table STREAMS. `stream id(8) position(8)` maps to `version(1) count(2) bytes(8)` and the changes
-  (wire.changes), where `bytes` is cumulative. Version 2 adds `log index(8)` before the changes
+- HISTORY: the reserved table id STREAMS. `stream id(8) position(8)` maps to `version(1) count(2) bytes(8)` and the
+  changes (wire.changes), where `bytes` is cumulative. Version 2 adds `log index(8)` before the changes
   (node.machine.deferred_rows). Stream 0 holds the shards of each stream, by stream id.
-- OUTBOX: the last four tables, which are tokens by time bucket, transactions by id, request ids, and the undelivered
-  global index changes by `target partition(4) sequence(8)`. In DATA, their tombstones would slow down scans.
-- META, without a prefix: `a group(4)` is the applied record, and `u group(4)` is a shared prefix.
+- OUTBOX: the four highest table ids. They hold tokens by time bucket, transactions by id, request ids, and the
+  undelivered global index changes by `target partition(4) sequence(8)`. These rows are short-lived, so in DATA their
+  tombstones would slow down scans.
+- META, without a prefix: the key `a group(4)` holds the applied record, and `u group(4)` holds a shared prefix.
 
 After a split, the child's rows (all keys that start with a ring hash, including tokens) stay under the parent's prefix
-(node.storage.shared_prefixes). Invariant: all replicas have the same logical keys, except for rows that may be
-deferred. Their physical prefixes may differ.
+(node.storage.shared_prefixes). Invariant: all replicas have the same logical keys, except for the stream rows that a
+replica may store later (node.machine.deferred_rows). The replicas' physical prefixes may differ.
 """
 
 from __future__ import annotations

@@ -32,10 +32,10 @@ def create_group(
 
 
 def inherit_mark(store: Store, group_id: int, parent: GroupJournal) -> None:
-    """Copy the parent's rebuild marks to the group. Requires that the parent applies the split for the first time.
+    """Copy the parent's rebuild marks to the child group. Valid only when the parent first applies the split.
 
-    A rebuild of the parent ends only after it has applied everything that the lost disk had. If the parent is not being
-    rebuilt, the split is therefore new to this node, which cannot have voted in the new group.
+    A rebuild ends only after the parent has applied everything that the lost disk had. So if the parent is not being
+    rebuilt, the split is new to this node, and this node cannot have voted in the child group.
     """
     clear_mark(store, group_id)
     if parent.rebuild_nonce is not None:

@@ -130,7 +130,9 @@ class RebuildRequests:
         return [peer for peer in self._requests if peer not in self._grants]
 
     def report_due(self, peer: str, now: float) -> float | None:
-        """Return the seconds that `peer` has waited if it is time to log that again, and None otherwise."""
+        """If another log line about the waiting `peer` is due, return the seconds that it has waited. Otherwise
+        None.
+        """
         if now - self._reported_at[peer] < REPORT_EVERY_S:
             return None
         self._reported_at[peer] = now

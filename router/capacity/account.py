@@ -106,7 +106,9 @@ class Account:
         return True
 
     def claim(self, key_range: int, units: float, decided: DecisionCallback) -> None:
-        """Admit or throttle a request that the local stock cannot cover. May call `decided` before returning."""
+        """Admit or throttle a request for which this router holds too few units. May call `decided` before
+        returning.
+        """
         if limits := self._pausing_limits(key_range, units):
             decided(limits)
         elif len(self._waiting) >= WAITING_MAX:
@@ -225,7 +227,10 @@ class Account:
         self._draw_from_copy()
 
     def _draw_from_copy(self) -> None:
-        """Draw from the local copy of the buckets. Multiplying units by the router count enforces equal shares."""
+        """Draw units from this router's copy of the shared buckets, as a fallback.
+
+        Each unit is charged once for every router in the cluster, so that this router uses only its equal share.
+        """
         request, claims = self._next_draw()
         routers = self._context.routers
         scaled = Draw(

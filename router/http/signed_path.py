@@ -130,7 +130,7 @@ class KnownSigner:
         self._date_ms = 0
 
     def is_for(self, signature: Signature, caller: Caller) -> bool:
-        """Whether this signer already covers the signature's credential and the caller."""
+        """Whether this signer was built for `caller` and for the credential in `signature`."""
         return caller is self.caller and _credential_of(signature) == self._credential
 
     def request(self, data: bytes, body_bytes_max: int, now_ms: int) -> FastRequest | None:

@@ -1,9 +1,9 @@
 """Write transactions: collects the partitions' votes, then sends them the outcome.
 
-A transaction is cancelled only after a partition has voted no. Otherwise a leader that recovers it could find that all
-voted yes (topology.base.transaction_outcome). It is reported as committed only after all partitions have applied it, so
-that every later strong read sees it. MOVED counts as a no, because that partition has not voted and will never vote
-yes.
+A transaction is cancelled only after a partition has voted no. Otherwise a leader that recovers the transaction could
+find that all partitions voted yes (topology.base.transaction_outcome). A commit is reported only after all partitions
+have applied it, so that every later strong read sees it. A MOVED response counts as a no, because its partition has not
+voted and will never vote yes.
 """
 
 from __future__ import annotations
@@ -99,9 +99,9 @@ class TransactionWriter:
     def write(self, actions: Sequence[data_pb2.Operation], token: data_pb2.TokenClaim | None, ended: Ended) -> None:
         """Apply the actions atomically. `ended` is called once, possibly before this returns.
 
-        Each action must target a different item, and have its partition set and its position as `id`. `token.key` is
-        the hashed client token, to which this class adds the prefix that places it in a partition. After a split, the
-        actions are readdressed in place.
+        Each action must target a different item, have its partition set, and have its position in `actions` as `id`.
+        `token.key` is the hashed client token; this class adds the prefix that assigns the token to a partition. After
+        a split, this class modifies the actions to name their new partitions.
         """
         partitions = partitions_of(actions)
         if token is None:

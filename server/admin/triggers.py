@@ -1,6 +1,6 @@
-"""Triggers and streams for the console's page.
+"""Reports on triggers and streams for the web console.
 
-Invariant: the thread of the admin port waits, the event loop never does.
+Invariant: only the admin port's thread blocks while it waits for a result. The event loop never blocks.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Tracks which objects make up a recording, and which times they can restore. Pure. Times are hybrid times.
 
-Invariant: the table at time T is a base whose `valid_time` is at most T, plus the later changes up to T.
+A recording consists of bases, which are full copies of the table, and of runs of changes. Invariant: the table at time
+T equals a base whose `valid_time` is at most T, plus the later changes up to T.
 """
 
 from __future__ import annotations

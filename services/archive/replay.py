@@ -63,7 +63,10 @@ class Replay:
         return ((key, 0, record) for key, record in self.items(after))
 
     def differences(self, after: bytes = b"") -> Iterator[tuple[bytes, int, bytes, bytes]]:
-        """Yield (key, last write time in microseconds, old record, new record) for each item written after `since`."""
+        """Yield (key, last write time in microseconds, old record, new record) for the items written after `_since`.
+
+        Only the items after the key `after` are included.
+        """
         for key, versions in groupby(self._versions(after), key=key_of):
             old, new, time = b"", b"", 0
             for _, time, new in versions:

@@ -36,7 +36,7 @@ async def create_backup(cluster: Cluster, call: Call, request: Json) -> Json:
 async def begin_backup(
     cluster: Cluster, table: TableInfo, name: str, backup_id: str, *, is_archival: bool = False
 ) -> Manifest:
-    """Start a backup, unless one with this id exists. Only an archival backup is allowed with an unusable key."""
+    """Start a backup, unless `backup_id` exists. The table's KMS key must be usable, except with `is_archival`."""
     if not is_archival:
         check_key(table)
     if not table.is_active:

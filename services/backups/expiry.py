@@ -18,7 +18,7 @@ EXPIRY_SLACK_MS: Final = 600_000
 
 
 async def expire_bases(recording: Recording, days: int) -> None:
-    """Remove the bases and runs that the recovery period no longer needs from the chain."""
+    """Remove from the recording the bases and runs of changes that no restore within the last `days` days needs."""
     cluster, chain, kept_ms = recording.cluster, recording.chain, days * DAY_MS + EXPIRY_SLACK_MS
     if chain.successor(end_of_ms(cluster.steady_clock.wall_ms() - kept_ms)) is None:
         return

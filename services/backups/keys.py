@@ -1,7 +1,8 @@
 """Manages the keys with which a job reads and writes the archive.
 
-Invariants: before a recording writes with a data key, it saves that key in its progress, wrapped by the root key, so it
-never needs the KMS. A finished backup keeps only the KMS's ciphertext of its data key. Jobs share no cached keys.
+Invariants: before a recording job encrypts with a data key, the job wraps the data key with the root key and saves it
+in the job's progress. The job therefore never needs the KMS. A finished backup keeps its data key only in the form that
+the KMS encrypted. Jobs share no cached keys.
 """
 
 from __future__ import annotations

@@ -13,7 +13,10 @@ from topology.catalog.tables import TableInfo
 
 
 def require_keys(authorizer: Authorizer, caller: Caller, table: TableInfo, index: IndexDefinition | None) -> None:
-    """Raises DynamoError unless the caller may scan the key attributes of all items. Confirm the catalog first."""
+    """Raises DynamoError unless `caller` may scan the key attributes of all items.
+
+    Call this only after a strong read of the catalog.
+    """
     arn = table_arn(table.region, table.name) + ("" if index is None else f"/index/{index.name}")
     conditions = {
         "dynamodb:select": ("SPECIFIC_ATTRIBUTES",),

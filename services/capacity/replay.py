@@ -43,9 +43,10 @@ class Second(NamedTuple):
 def would_throttle(
     minutes: Sequence[Minute], settings: CapacitySettings, partitions: int, created_at_ms: int
 ) -> dict[int, tuple[dict[Limit, int], dict[Limit, int]]]:
-    """Estimate each minute's throttled read and write events by limit, keyed by `start_ms`. An event counts once.
+    """Estimate the read and write events that each limit would throttle in each minute, keyed by `start_ms`.
 
-    `minutes` should start `capacity.burst_s` early. A long history is slow to process, so call this in a thread.
+    Each event is counted under only one limit. `minutes` should begin `capacity.burst_s` before the period of interest.
+    A long history is slow to process, so call this in a thread.
     """
     totals = {minute.start_ms: (Counter[Limit](), Counter[Limit]()) for minute in minutes}
     for is_write in (False, True):

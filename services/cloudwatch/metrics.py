@@ -133,7 +133,10 @@ def _add_counts(metrics: dict[Metric, Series], start_ms: int, counts: Mapping[Me
 
 
 def _tracked_since_ms(resource: Resource) -> int:
-    """Return the time since which the resource has existed and all capacity changes have set `changed_at_ms`."""
+    """Return the time from which the resource's capacity history is reliable.
+
+    From that time on, the resource has existed, and every change of its capacity has set `changed_at_ms`.
+    """
     table, index = resource
     settings = [table.settings] if index is None else [table.settings, index_settings(index)]
     times_ms: list[int] = [one.get(PROVISIONED_SINCE_MS, 0) for one in settings]

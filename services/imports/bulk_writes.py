@@ -43,7 +43,7 @@ def target_table(context: Context, spec: Json) -> TableInfo:
 
 
 class BatchWriter:
-    """Writes one batch, turning rejected records into faults. With `is_retry`, some may already have been written."""
+    """Writes one batch, and reports rejected records as faults. With `is_retry`, part of it may be written already."""
 
     def __init__(self, context: Context, lease: Lease, output: BulkOutput, batch: Batch, *, is_retry: bool) -> None:
         self.written = 0

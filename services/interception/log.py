@@ -161,7 +161,9 @@ class RequestLog:
         self._add(record)
 
     def _tables_of(self, call: LoggedCall, *, is_ok: bool) -> tuple[TableInfo, ...]:
-        """Return the tables that the operation used. If it may have failed early, add the tables in the request."""
+        """Return the tables that the call used, plus those that its request names if it may have failed before using
+        them.
+        """
         tables, ids, body = self._tables(), call.subject.table_ids, call.body
         found = {table_id: tables.by_id[table_id] for table_id in ids if table_id in tables.by_id}
         if (not ids or (not is_ok and len(found) == len(ids))) and _is_quick_to_parse(call.target, body):

@@ -181,7 +181,10 @@ class Cluster:
     async def submit_to_all(
         self, kind: int, table_id: int, item: bytes = b"", *, issued_at: int = 0
     ) -> dict[int, bytes]:
-        """Send an idempotent operation to every partition. The responses cover the ring once, parents first."""
+        """Send an idempotent operation to every partition, and return the responses by partition id.
+
+        The responses cover every hash exactly once, even during a split. A parent partition comes before its children.
+        """
         while True:
             splits = self.partition_map.splits
             pending = [

@@ -47,7 +47,7 @@ class TokenClaim:
 
     @classmethod
     def of(cls, request: Json, region: str, now_ms: int, conflict_code: str, owner: str = "") -> TokenClaim:
-        """Build the claim of a request before any defaults are filled in. Tokens are scoped to their `owner`."""
+        """Build a request's claim. Call it before defaults are added to `request`. Each `owner` has separate tokens."""
         scope = [region, owner] if owner else [region]
         token = _digest([*scope, request["ClientToken"]]) if request.get("ClientToken") else ""
         return cls(token, _digest(request), now_ms, conflict_code)

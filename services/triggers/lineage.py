@@ -35,9 +35,10 @@ def advance_checkpoints(checkpoints: Mapping[str, str], shards: Sequence[Mapping
 
 
 def missed_shards(before: Mapping[str, str], after: Mapping[str, str], shards: Sequence[Mapping[str, Any]]) -> set[str]:
-    """Return the trimmed, unread parents of the shards that have a checkpoint in `after` but not in `before`.
+    """Return the shards that were trimmed before they were read, given the checkpoints `before` and `after` a step.
 
-    Reading a child shard does not always reveal the gap, because the missed records can be in the parent partition.
+    Such a shard is the unfinished parent of a shard that got its first checkpoint in this step. Reading the child shard
+    does not always reveal the gap, because the missed records can be in the parent partition.
     """
     if not before:
         return set()

@@ -57,7 +57,10 @@ def program_of(
 
 
 def _identity(function: FunctionSettings, inherited: Mapping[str, str], cluster: ClusterSettings) -> dict[str, str]:
-    """Return the inherited environment. With an access file, it must give no access to the operator's credentials."""
+    """Return the environment variables that the function inherits.
+
+    If the cluster has an access file, the variables must give the function no access to the operator's credentials.
+    """
     kept = {key: value for key, value in inherited.items() if key != "TRIZONE_FAULT_TOKEN"}
     if cluster.security.access_file:
         return {

@@ -177,7 +177,10 @@ class ShardConsumer:
         return (at_ms // length_ms + 1) * length_ms
 
     async def _notice_end_of_window(self) -> None:
-        """Ask the leader whether the window has ended. An empty page may only mean replica lag or a delayed stream."""
+        """Ask the shard's leader whether all records of the tumbling window have been read.
+
+        An empty page does not prove that, because the replica may lag or the stream may be delayed.
+        """
         until_ms = self._clock.wall_ms() - WINDOW_GRACE_MS
         is_waiting = self._has_open_window() or self._lanes[0].records
         if not is_waiting or until_ms < self._window_end_ms(self._read_until_ms):

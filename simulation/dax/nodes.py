@@ -170,7 +170,9 @@ class CacheCluster:
             self.world.at(down_s, partial(self.start, node_id))
 
     def stop(self, node_id: str, down_s: float) -> None:
-        """Stop the node gracefully and restart it after `down_s`. Slow requests are still running when it resigns."""
+        """Stop the node gracefully and restart it after `down_s`. The node resigns without waiting for slow
+        requests.
+        """
         if (process := self.processes.get(node_id)) is None or process.node.state.is_draining:
             return
 

@@ -107,7 +107,9 @@ class Throttled(Indexes):
         raise self.violation(f"some requests must be throttled and some admitted: {dict(self.counts)}")
 
     async def _switch(self, state: str, **members: object) -> None:
-        """Turn the table's throttling on or off, and wait until all routers see the change. No faults are active."""
+        """Turn the table's throttling on or off, and wait until all routers see that. Runs only without active
+        faults.
+        """
         self._is_on = False
         routers = [self.clients.routers[router_id].process for router_id in ROUTERS]
         first, *others = [router for router in routers if router is not None]

@@ -20,9 +20,10 @@ from testbed.histories.results import NoValidOrder
 
 @dataclass(slots=True)
 class Stages:
-    """The calls of each stage. Stage k consists of `adders[k]`, if known, followed by `observers[k]`.
+    """The calls of each stage. Stage k is the addition `adders[k]`, if known, then the calls that saw its result.
 
-    `unplaced` holds the additions whose stage is unknown. If `allows_gaps`, they may fill stages that have no adder.
+    Those calls are `observers[k]`. `unplaced` holds the additions whose stage is unknown. If `allows_gaps`, these
+    additions may fill the stages that have no known adder.
     """
 
     adders: list[Call | None] = field(default_factory=lambda: [None])
@@ -64,7 +65,7 @@ def counter_stages(calls: Sequence[Call]) -> Stages:
 
 
 def list_stages(calls: Sequence[Call]) -> Stages:
-    """Assign the calls on an initially empty list with unique elements to stages. Raises NoValidOrder."""
+    """Assign each call on a list to a stage. The list starts empty and has unique elements. Raises NoValidOrder."""
     seen = [call for call in calls if call.action is Action.READ or (call.sees_new and not call.is_open)]
     longest = max(seen, key=lambda call: len(call.observed or ""), default=None)
     elements = elements_of(longest.observed) if longest is not None else []

@@ -81,7 +81,10 @@ def has_plans(catalog: pb.Catalog) -> bool:
 
 
 def skip_forgotten_ids(catalog: pb.Catalog) -> None:
-    """Skip the ids of splits that the catalog may have lost. A second child with such an id would lose its rows."""
+    """Skip the partition ids that the catalog may have assigned to splits before it lost its latest changes.
+
+    A partition may still know of such a split. If another split reused the id, the rows of its child would be deleted.
+    """
     if catalog.level >= SKIPPED_PARTITION_IDS_LEVEL:
         catalog.last_partition_id = _last_id(catalog) + FORGOTTEN_SPLITS_MAX
 

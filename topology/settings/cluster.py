@@ -245,7 +245,7 @@ class ClusterSettings(Section):
 
     @model_serializer(mode="wrap", when_used="json")
     def _without_unused_sections(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """Omit new sections that have their defaults, because older versions reject them during an upgrade."""
+        """Omit the newer sections that are at their defaults. During an upgrade, older versions would reject them."""
         newer = ["streams", "functions", "failure_destinations", "kinesis", "archive", "s3", "regions", "membership"]
         newer += ["security", "kms", "private_links", "dax", "capacity", "dynamodb_local", "splits", "account_id"]
         unused = [name for name in newer if getattr(self, name) == ClusterSettings.model_fields[name].default]

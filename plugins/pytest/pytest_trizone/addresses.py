@@ -41,7 +41,7 @@ class Addresses:
         return self.endpoints.get(region) or self.endpoints.get(self.region) or self.endpoints[""]
 
     def changes_to(self, current: Mapping[str, str]) -> dict[str, str | None]:
-        """Return `environment`, plus NO_PROXY entries for the cluster if `current` configures a proxy."""
+        """Return the variables of `self.environment`, plus NO_PROXY for the cluster if `current` configures a proxy."""
         changes = dict(self.environment)
         if not {"http_proxy", "https_proxy", "all_proxy"}.isdisjoint(map(str.lower, current)):
             host = urlsplit(self.endpoints_of(self.region)[0]).hostname

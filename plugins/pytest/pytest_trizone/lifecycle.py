@@ -1,8 +1,8 @@
 """Decides, for each step of a pytest run, whether clients reach the cluster and what the cluster holds.
 
-Invariant: while code runs for a test that uses the cluster, no DynamoDB request goes elsewhere, even if the cluster has
-failed. pytest cannot handle an error in a hook around a fixture's setup, so the error is deferred until the test
-starts.
+Invariant: while a test that uses the cluster or one of its fixtures runs, every DynamoDB request is sent to the
+cluster, even if the cluster has failed. An error in a hook around a fixture's setup is raised only when the test
+starts, because pytest cannot handle an error in that hook.
 """
 
 from __future__ import annotations

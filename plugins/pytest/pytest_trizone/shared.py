@@ -175,7 +175,7 @@ class SharedCluster:
         return connection
 
     def close(self) -> None:
-        """Stop the cluster and delete its files, unless it was already running."""
+        """Disconnect. If this process started the cluster, also stop the cluster and delete its files."""
         self.end_turn()
         self._is_broken = False
         if self._connection is not None:

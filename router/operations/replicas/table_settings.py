@@ -89,7 +89,10 @@ def scaling_key(index_name: str, name: str, member_id: int) -> Key:
 
 
 def scaling_values(table: TableInfo, group: pb.GlobalTable) -> dict[Key, Any]:
-    """Return the auto scaling settings that a table shares. Write scaling is included only for the first member."""
+    """Return the table's auto scaling settings that are shared with the other regions.
+
+    The write settings apply to all replicas, so they are left out if this replica was copied from another one.
+    """
     own = own_member(group)
     resources = {"": table.settings} | {index.name: index_settings(index) for index in table.global_indexes}
     values = {

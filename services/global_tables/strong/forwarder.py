@@ -1,7 +1,7 @@
 """Forwards a process's writes to the journal's proposer, and has the local region take over if the proposer is lost.
 
-Invariants: a write in doubt ends with its result or as UNKNOWN, never as if it had not happened. Small writes do not
-wait for large ones. A write that would still be queued at its deadline is rejected immediately.
+Invariants: a write that may have been applied ends with its result or as UNKNOWN, never with a definite failure. Small
+writes do not wait for large ones. A write that would still be queued at its deadline is rejected immediately.
 """
 
 from __future__ import annotations

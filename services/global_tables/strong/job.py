@@ -115,7 +115,7 @@ class _Follower:
         self._horizon = BASE_SLOT
 
     async def follow(self) -> None:
-        """Apply all entries known to be chosen, copying another replica if they have been trimmed."""
+        """Apply all entries known to be chosen. If the journal has trimmed them, copy another replica instead."""
         index, quorum, learner = self._site.own_index, self._quorum, self._learner
         await learner.save()
         if not learner.applied_slot and not self._members[index].source_id:
@@ -159,7 +159,10 @@ class _Follower:
         }
 
     async def drop_old_versions(self) -> None:
-        """Drop the item versions that all replicas have applied. Copies need the newer versions to transfer deletes."""
+        """Drop the item versions that all replicas have applied.
+
+        Newer versions are kept, because a replica that copies another replica learns of deletes from them.
+        """
         horizon = min(self._quorum.heads[index].applied_slot for index in self._site.replica_members)
         if horizon > self._horizon:
             await drop_versions(self._cluster, outbox_id_of(self._cluster, self._table), horizon)
