@@ -25,7 +25,9 @@ _CALLBACKS_MAX = 100_000
 
 
 class _Current:
-    """Caches asyncio's running loop, because setting it makes a system call, which is expensive for a small event."""
+    """Remembers which loop is registered as asyncio's running loop, to avoid the system call of registering it
+    again.
+    """
 
     # True while the World handles events. The last loop then stays registered until another loop runs.
     is_cached = False

@@ -1,7 +1,7 @@
 """Detects containers that exit on their own, by following `docker events`.
 
-Each exit either matches an `expecting` block or is returned once by `take_unexpected`. The engine reports exits with a
-delay, so `expecting` waits for its events. Otherwise they would be mistaken for unexpected exits.
+Each exit either matches an `expecting` block or is returned once by `take_unexpected`. Docker reports exits with a
+delay, so an `expecting` block waits for the exits that it expects. Otherwise they would be reported as unexpected.
 """
 
 from __future__ import annotations

@@ -96,7 +96,7 @@ class Stream:
         return iterator
 
     async def ends(self) -> dict[str, int]:
-        """For the newest shard of each branch, return a sequence number that separates existing from future records."""
+        """For each shard without children, return a sequence number between its existing and its future records."""
         try:
             return (await self._shards_and_ends())[1]
         except ResourceNotFoundException as gone:

@@ -1,7 +1,8 @@
 """A cache node's interface for operations: reads that fill the caches, and writes that keep them correct.
 
-Each node accesses the tables itself. It gets a ticket from the leader before each access, and returns it afterwards.
-Invariant: once `writing` has ended without an error, no node serves an older value of the written keys.
+Each node accesses the tables itself. It gets a ticket from the leader before each access, and returns the ticket
+afterwards. Invariant: once a `writing` block has ended without an error, no node serves an older value of the written
+keys.
 """
 
 from __future__ import annotations

@@ -23,7 +23,10 @@ _Result = tuple[ItemKey, bytes | Loaded]
 
 
 class Reads:
-    """Cached reads. Coroutines raise DynamoError and TableReplaced. Unprojected items may be EncodedItems."""
+    """Serves reads through the caches. Its coroutines raise DynamoError and TableReplaced.
+
+    If a request has no projection, the items in its response may be EncodedItem objects instead of JSON.
+    """
 
     def __init__(self, cache: ItemCache, tables: Tables, lists: AttributeLists, offload: RunBlocking) -> None:
         self._cache = cache

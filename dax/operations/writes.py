@@ -156,7 +156,10 @@ class Writes:
                     await self._cache.fill(uncached)
 
     async def _invalidate_successors(self, changes: Sequence[_Change], *, is_in_doubt: bool) -> None:
-        """Invalidate the written keys in any table recreated since the check, which may have received the write."""
+        """If a table was recreated after the request was checked, invalidate the written keys in the new table too.
+
+        The write may have reached the new table instead of the old one.
+        """
         if not (keys := list(self._successor_keys(changes))):
             return
         if is_in_doubt:

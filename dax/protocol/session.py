@@ -90,7 +90,7 @@ def attribute_list_id_of(frame: Frame) -> int:
 
 
 def endpoints_reply(endpoints: Sequence[Endpoint]) -> bytes:
-    """The reply to endpoints. Clients fail on a missing, null or additional field."""
+    """Encode the reply to the `endpoints` method. Clients fail on a missing, null or additional field."""
     rows = [
         (e.node_id, e.host, e.address, e.port, _LEADER if e.is_leader else _REPLICA, e.zone, e.leader_session)
         for e in endpoints

@@ -102,7 +102,7 @@ class ControlledCluster:
             self._waiter.until(lambda: "" if (now := self.snapshot()).is_held else now.missing_entries(log_ends))
 
     def release_followers(self) -> None:
-        """Release the followers if a request fault rule is holding them back."""
+        """Remove the delay that keeps followers behind for an injected stale read, if that delay is set."""
         if (snapshot := self.snapshot()).is_held and snapshot.has_majority:
             with self._operator() as operator:
                 operator.tune(catalog_pb2.REPLICA_DELAY_MS, None)

@@ -1,6 +1,6 @@
-"""Starts the fork server before a command is imported, so that both processes import their code concurrently.
+"""Starts the fork server before the CLI imports a command, so that both processes import their code concurrently.
 
-This module's own imports are needed by both the command and the servers, so they happen once, before the fork.
+The command and the servers both need what this module imports, so those imports happen only once, before the fork.
 """
 
 from __future__ import annotations

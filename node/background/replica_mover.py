@@ -1,9 +1,9 @@
-"""Moves the replicas of the partitions that this node leads to the nodes in the catalog, one step at a time.
+"""Moves the replicas of the partitions that this node leads to the nodes that the catalog assigns, step by step.
 
 node.background.move_steps chooses each step, and node.background.tables reports the finished move to the catalog.
-
-Invariants: a move depends on no state that a crash could lose. A leader takes a step only if the catalog's leader has
-confirmed this node's catalog since the leadership began. With a stale catalog it would undo its predecessor's move.
+Invariants: a move depends on no state that a crash could lose. After becoming a partition's leader, a node takes no
+step until the catalog's leader has confirmed that the node's copy of the catalog is current. With a stale copy, the
+node would undo the previous leader's move.
 """
 
 from __future__ import annotations

@@ -42,7 +42,9 @@ class ReportSender:
         self._searches = 0
 
     async def send(self, report: data_pb2.NodeReport) -> bool:
-        """Return whether the catalog's leader accepted the report, in which case this node's catalog is current."""
+        """Send a report. Returns True if the catalog's leader accepted it, which means this node's catalog is
+        current.
+        """
         addresses = self._host.directory.unlisted | self._host.directory.peers
         for address in [address for address in self._channels if address not in addresses.values()]:
             self._streams.pop(address, None)

@@ -82,7 +82,7 @@ class FilePurger:
             self.is_waiting_for_scan = bool(obsolete) and polls * _POLL_S >= self._stall_timeout_s
 
     async def _purge_logs(self) -> None:
-        """Cycle through the recycled log files. RocksDB cuts off a file's old tail when it switches to the next."""
+        """Flush until every recycled log file was reused. When RocksDB leaves a log file, it truncates the old tail."""
         for _ in range(len(self._names("[0-9]*.log")) + 1):
             await self._flush()
 

@@ -131,7 +131,11 @@ class EncryptionUpkeep:
         return {one for replica in self._host.replicas.values() for one in replica.state.encryption.to_purge}
 
     def _forget_outdated(self) -> None:
-        """Unmark a purged table if a replica has since applied its final mark or may still write plaintext."""
+        """Remove from `_purged` the tables that need another purge.
+
+        A table needs one if a replica applied the table's final encryption mark after the purge, or if a replica may
+        still write the table's rows in plaintext.
+        """
         if self._purged:
             self._purged = {one for one in self._purged - self._replayed() if self._is_final(one)}
 

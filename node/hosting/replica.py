@@ -212,13 +212,13 @@ class Replica:
         return max(0, self._wall_ms() - oldest) if oldest is not None else 0
 
     def is_backfilled(self, index_id: int) -> bool:
-        """Whether every item of this partition is in the index. False if the partition has not begun the index."""
+        """Whether every item of this partition is in the index. False if the index's backfill has not begun here."""
         return self.state.is_backfilled(index_id)
 
     # ------------------------------------------------------------------ the steps of a turn, in order
     @property
     def is_steady(self) -> bool:
-        """Whether `write` and `commit` may replace a full turn. False during a transfer, and for an unready leader."""
+        """Whether `write` and `commit` may replace a full turn: no transfer is running, and a leader is ready."""
         return not self.transfer.paused_until and (self.leadership is not None or not self.group.is_leader)
 
     def turn(self, now: float) -> None:

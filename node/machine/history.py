@@ -102,7 +102,7 @@ class History:
         self.recording_each_write = self._not_deferring if payload else self.recording
 
     def note_table_write(self, table_id: int) -> None:
-        """Note that the current entry writes to a table in `deferring`, whether or not the write takes effect."""
+        """Mark the table's streams in `deferring` as changed by the current entry, even if its write has no effect."""
         if self._payload:
             for stream in self.deferring[table_id]:
                 self._changed[stream.stream_id] = stream

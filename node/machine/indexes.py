@@ -202,7 +202,7 @@ class IndexRecords:
         return sequence
 
     def step_backfill(self, prefix: bytes, step: log_pb2.BackfillStep, last_sequence: int) -> None:
-        """Advance a backfill to the step's cursor. `last_sequence` is the entry's last sequence number so far."""
+        """Advance a backfill to the step's cursor. `last_sequence` numbers the step's last change in the outbox."""
         backfill = self.backfills.get(step.index_id)
         if backfill is None or backfill.done:
             return

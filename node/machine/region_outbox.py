@@ -1,8 +1,9 @@
-"""One partition's state for a global table: the writes to ship to other regions, and the versions of its items.
+"""One partition's state for a global table: the outbox of writes for other regions, and the versions of the items.
 
-Versions are stored under the outbox's id by item key, including the versions of deleted items. Invariant: a local
-write's version is its position in the outbox, and positions are kept above every merged version. A local write
-therefore beats every write that this partition has seen, without reading a version (docs/decisions/0034).
+Each item's version is stored under the outbox's id and the item's key, even if the item was deleted. Invariant: the
+version of a local write is its position in the outbox, and new positions are higher than every version merged from
+another region. So a local write wins over every write that this partition has seen, and no stored version has to be
+read (docs/decisions/0034).
 """
 
 from __future__ import annotations

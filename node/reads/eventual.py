@@ -129,7 +129,7 @@ class EventualReads:
 def _key_part(operation: data_pb2.Operation) -> bytes:
     """Return the bytes to search for in unapplied writes: the item's key, or the hash of a query's partition key.
 
-    For a scan, the result is only the first hash, so a scan does not wait for the writes in its range.
+    For a scan, this is only the hash at which the scan starts, so a scan does not wait for other writes in its range.
     """
     if operation.kind == _RANGE_EVENTUAL:
         return operation.range.start[:PARTITION_HASH_BYTES]

@@ -18,7 +18,7 @@ from wire import catalog_pb2, data_pb2, log_pb2
 def next_split(
     catalog: catalog_pb2.Catalog, partition: catalog_pb2.Partition, lineage: Lineage
 ) -> log_pb2.Split | None:
-    """Return the first split of a partition that is in the catalog but not in the partition's log."""
+    """Return the partition's next split: the first that the catalog lists and the partition has not applied yet."""
     # The catalog lists an unapplied child only if all replicas lost their log tails (replication.raft.recovery).
     wanted = [(one.id, one.first_hash) for one in catalog.partitions if one.parent == partition.id]
     for child, first_hash in [*wanted, (partition.split.child, partition.split.first_hash)]:

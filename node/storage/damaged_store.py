@@ -58,7 +58,7 @@ def noted_damage(folder: Path) -> str:
 
 
 def must_rebuild(folder: Path) -> bool:
-    """Whether a damaged store was set aside and its replacement is not yet marked as rebuilding."""
+    """Whether a damaged store was set aside, and the new store that replaces it is not yet marked as rebuilding."""
     return _rebuild_marker(folder).exists()
 
 

@@ -69,7 +69,7 @@ def kept_logs(folder: Path) -> list[Path]:
 
 
 class KeptLogs:
-    """Hard links that preserve a store's log files as evidence while it is opened, until it is known to be intact."""
+    """Hard links to a store's log files, which preserve them as evidence in case opening the store reveals damage."""
 
     def __init__(self, folder: Path) -> None:
         self._store = folder

@@ -140,7 +140,7 @@ class GroupJournal(Journal):
         return (self.last_term, self.last_index) >= self._floor
 
     def previous_replica_reached(self, index: int) -> bool:
-        """Whether the log of a deleted replica of the group on this node had reached `index`."""
+        """Whether this node's previous, deleted replica of the group had a log that reached `index`."""
         return self._floor[1] >= index
 
     def ends_with(self, index: int, term: int) -> bool:

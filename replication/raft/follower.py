@@ -235,7 +235,10 @@ class Follower:
             self._rebuild.granted(Grant(message.term, message.index, message.commit_index))
 
     def finish_rebuild_if_complete(self) -> None:
-        """Clear the rebuild mark once the grant is satisfied, in the same write batch as the last applied entries."""
+        """End the rebuild if this replica has reached the indexes in the leader's grant.
+
+        The rebuild mark is cleared in the same write batch as the last applied entries.
+        """
         engine, leader = self._engine, self._engine.leader_id
         matched_index = self._rebuild.complete_index(engine.term, engine.applied_index)
         if leader is None or matched_index is None:

@@ -248,10 +248,11 @@ def appends_replace_heartbeat(followers: Iterable[Progress], now: float, heartbe
 
 
 def period_start(group_id: int, now: float, heartbeat_s: float) -> float:
-    """The start of the current period. A follower that no commit depends on gets one append per period.
+    """Return the start of the group's current heartbeat period.
 
-    The periods of different groups are staggered. Receiving the entries of all groups at once would occupy the
-    follower's core for as long as three commits take.
+    A follower that is not needed for commits gets only one append per period. The periods of different groups are
+    staggered. Otherwise the follower would receive the entries of all groups at once, and handling them would keep its
+    CPU busy for the duration of three commits.
     """
     offset_s = heartbeat_s * (group_id % _PHASES) / _PHASES
     return now - (now - offset_s) % heartbeat_s

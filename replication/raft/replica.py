@@ -276,7 +276,10 @@ class RaftReplica:
         self.engine.apply_committed(None if self.leader is None else self.leader.entry_applied)
 
     def apply_now(self, start: bytes) -> bool:
-        """If an unapplied payload begins with `start`, apply all commits, even delayed ones, and return True."""
+        """If the payload of an unapplied entry begins with `start`, apply every committed entry and return True.
+
+        This includes the commits that a follower is delaying on purpose.
+        """
         command, unapplied = REGULAR + start, self.journal.last_index - self.applied_index
         if not any(entry[0].startswith(command) for entry in islice(reversed(self.journal.entries), unapplied)):
             return False

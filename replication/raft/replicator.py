@@ -274,7 +274,7 @@ class Replicator:
         return settings.learner_bytes_per_s if has_spare_voter else settings.repair_bytes_per_s
 
     def follower_indexes(self) -> tuple[list[int], list[int]]:
-        """Return the indexes after which followers still need the log: (responsive followers, absent followers)."""
+        """Return each follower's index after which it needs the log, in two lists: responsive and absent followers."""
         since = self._parts.monotonic() - self._parts.settings.election_timeout_max_s
         present: list[int] = []
         absent: list[int] = []

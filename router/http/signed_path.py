@@ -31,7 +31,7 @@ _SIGNATURE: Final = r"[0-9a-f]{64}"
 
 
 def _line(name: str) -> str:
-    """Return the pattern for a header in both usual capitalizations. A duplicate of the header does not match."""
+    """Return a regex for one header, with each word capitalized or not. A second occurrence does not match."""
     spelling = "-".join(f"[{word[0].upper()}{word[0]}]{word[1:]}" for word in name.split("-"))
     return f"{spelling}: (?({_POSITIONS[name] + 1})(?!))({_VALUES.get(name, _VALUE)})"
 

@@ -71,8 +71,9 @@ _FOUND_MAX: Final = 16
 def _has_more_marks(body: bytes, marks_max: int, begin: int = 0, end: int | None = None) -> bool:
     """Whether `body[begin:end]` has more than `marks_max` JSON delimiters ("marks") of one kind. Stops early.
 
-    Under DynamoDB's size rules, each mark implies at least one byte of values. A brace implies a value, a character of
-    a string or a nesting level, and `"N"` implies a digit or a name. Commas and brackets are counted likewise.
+    The kinds are commas, `[`, and `{` together with `"N"`. Each count is a lower bound on the size of the values,
+    because every mark stands for at least one byte under DynamoDB's size rules. For example, `{` stands for a value, a
+    nesting level or a character in a string, and `"N"` for a digit or a name.
     """
     end = len(body) if end is None else end
     braces = commas = brackets = 0

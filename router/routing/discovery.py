@@ -1,7 +1,6 @@
-"""Finds the cluster's nodes after the founding nodes have been replaced, from a saved list and by polling.
+"""Finds the cluster's current nodes, even if the founding nodes were replaced, from a saved list and by polling.
 
-Invariants: nothing is sent while the router reaches a majority of the AZs, and nothing is saved while the nodes stay
-the same.
+Invariants: nothing is polled while the router reaches a majority of the AZs. The list is saved only when it changes.
 """
 
 from __future__ import annotations

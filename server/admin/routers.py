@@ -86,9 +86,9 @@ class CounterReader:
 
 
 class HealthReader:
-    """Polls every router for whether it accepts writes. Not thread-safe.
+    """Polls every router to learn whether it accepts writes. Not thread-safe.
 
-    This router is also polled over HTTP, so that every console shows the same result for it.
+    Even the local router is polled over HTTP, so that all consoles show the same result for it.
     """
 
     def __init__(self, routers: Sequence[RouterSettings], cluster_id: str, credentials: RouterCredentials) -> None:

@@ -127,7 +127,9 @@ class Chain:
         return changed_bytes > 0 and now_ms - (base.valid_time >> 16) >= intervals * interval_ms
 
     def successor(self, earliest: int) -> Base | None:
-        """Return the base that supersedes all older ones for the times from `earliest` on, if there is one."""
+        """Return the newest intact base that can restore the time `earliest`, or None if it would replace no older
+        base.
+        """
         intact = [base for base in self.bases[1:] if base.valid_time <= earliest and not base.run.damage]
         return intact[-1] if intact else None
 

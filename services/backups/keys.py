@@ -94,7 +94,7 @@ async def backup_key(cluster: Cluster, manifest: Manifest) -> list[UsableKey]:
 
 
 def key_in_catalog(cluster: Cluster, key: WrappedKey) -> UsableKey | None:
-    """Find the plaintext of `key` among the tables with usable KMS keys. An archived table no longer has it."""
+    """Find the plaintext of `key` among the tables with usable KMS keys. Archived tables no longer have a plaintext."""
     known = [data_key_of(table) for table in cluster.copy.tables.by_id.values() if table.key_problem is None]
     return next((one for one in known if one is not None and one.wrapped == key), None)
 

@@ -94,7 +94,10 @@ class Diagnosis:
 
 
 def diagnose(loads: Sequence[Load]) -> Diagnosis:
-    """Diagnose the worst load. Real throttling outranks estimated throttling, and then the most events win."""
+    """Diagnose the load with the most throttled events, or else the load that came closest to a limit.
+
+    Estimated throttling is considered only if no load was really throttled.
+    """
     for is_enforced in (True, False):
         refusals = [
             (load, [one for one in load.seconds if one.refused_by and one.is_enforced == is_enforced]) for load in loads

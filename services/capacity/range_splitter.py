@@ -1,7 +1,8 @@
-"""Splits a partition when a table with throttling enabled keeps one of its key ranges close to the limit.
+"""Splits a partition when a table with throttling enabled keeps one of its key ranges close to the throughput limit.
 
-This runs in routers and cache nodes, because only they see the cost of all requests, including follower reads and
-writes to global indexes. Invariants: it has no timer, and reads nothing until a key range has been hot in this process.
+This code runs in routers and cache nodes, because only they see the cost of all requests, including follower reads and
+writes to global indexes. Invariants: the splitter has no timer. It reads nothing until this process's own requests have
+made a key range hot.
 """
 
 from __future__ import annotations

@@ -245,7 +245,7 @@ class Recorder:
         tally.saved_version = max(tally.saved_version, version)
 
     def _may_store_keys(self, table: TableInfo) -> bool:
-        """Whether the table's hot keys may be saved. If it is encrypted, the hidden table must be encrypted too."""
+        """Whether the table's hot keys may be saved. Keys of an encrypted table require an encrypted history table."""
         hidden = find_table(self._cluster)
         is_protected = hidden is not None and hidden.encryption not in (pb.NOT_ENCRYPTED, pb.ENCRYPTION_STARTING)
         return is_protected or table.encryption == pb.NOT_ENCRYPTED

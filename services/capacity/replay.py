@@ -112,7 +112,7 @@ class _Bucket:
         self.rule, self.until_s = rule, time_s + 1
 
     def budget(self, event_units: float) -> float:
-        """Return the units that the bucket admits in events of this size. The last event may overdraw it."""
+        """Return how many units the bucket admits if each event costs `event_units`. The last event may overdraw it."""
         return max(0, ceil(self.level / event_units)) * event_units
 
 

@@ -1,7 +1,7 @@
 """Finds the heaviest keys of a stream in bounded memory, by the Space-Saving algorithm. Pure.
 
-Invariant: the weight of a listed key is never too high, and too low by at most the total divided by the number of keys
-that are kept. Uniform load therefore never makes a key look hot.
+Invariant: a key's weight is never overestimated, so uniform load never makes a key look hot. It is underestimated by at
+most the total weight divided by the number of keys that are kept.
 """
 
 from __future__ import annotations

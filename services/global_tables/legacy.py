@@ -211,9 +211,10 @@ def _add_members(cluster: Cluster, group: pb.GlobalTable, joining: dict[str, Jso
 
 
 async def _respond_when_joined(cluster: Cluster, table: TableInfo, status: str = "") -> Json:
-    """Wait for the new members to join, and return the response.
+    """Wait until the new members have joined the global table, and return the response.
 
-    The wait is needed because the tables already serve clients, and every write after the response must be versioned.
+    The new members are existing tables that already serve clients. Waiting ensures that every write to them after the
+    response gets a version.
     """
 
     def have_joined() -> bool:

@@ -48,7 +48,7 @@ def link_row(link: pb.RegionLink) -> Json:
 
 
 def joined_link(first: str, second: str, ends: Sequence[Json]) -> Json:
-    """Combine the rows that a link's ends reported. `is_uneven` means that one end has missed a change."""
+    """Combine the rows that the two regions of a link reported. `is_uneven` means that one of them missed a change."""
     return {
         "first": first,
         "second": second,

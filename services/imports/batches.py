@@ -195,9 +195,10 @@ class Batcher:
         return tally.md5.hexdigest()
 
     def _parse_ahead(self, name: str) -> Generator[bool]:
-        """Parse a few records for each step of `_verify`, and yield whether a fault has made the rest unreadable.
+        """Parse a few records for each step of `_verify`, and yield whether an error makes the rest unreadable.
 
-        Otherwise a small file that unpacks to one endless line would be read to its end just for the checksum.
+        This lets `_verify` stop early. Otherwise it would read a small file that decompresses to one huge line to the
+        end, just to compute the checksum.
         """
         yield from repeat(False, _STEPS_BEFORE_PARSING)
         with self._content(name, _Tally()) as content:

@@ -60,7 +60,7 @@ class Intake:
             self._batches = None
 
     async def interruptibly(self, work: Awaitable[T]) -> T:
-        """Await slow work on a bucket. Cancel it if the job is asked to stop (Stopped) or its table is deleted."""
+        """Await slow work on a bucket. Cancel it and raise if the job is stopping (Stopped) or its table is deleted."""
 
         def check() -> None:
             if self._lease.stopping.is_set():

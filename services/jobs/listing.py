@@ -1,7 +1,7 @@
 """Client tokens and pagination for exports, imports and bulk operations.
 
-Invariants: a token identifies one job of a kind in a region for eight hours. A page continues after the last job that
-was returned, regardless of which jobs were added or removed since.
+Invariants: for eight hours, a ClientToken identifies one job among those of the same kind and region. A page continues
+after the last job that was returned, regardless of which jobs were added or removed since.
 """
 
 from __future__ import annotations

@@ -218,7 +218,7 @@ class Worker:
 
 
 async def _clear_problem_later(job: Job) -> None:
-    """Clear the previous attempt's problem once this attempt has run for a while, so that users can see it first."""
+    """Clear the previous attempt's problem from the progress, after a pause in which users can still see it."""
     if problem := job.progress.get("problem"):
         await asyncio.sleep(FAILURE_PAUSE_S)
         if job.progress.get("problem") is problem:

@@ -56,7 +56,11 @@ async def run_operation(cluster: Cluster, caller: Caller, region: str, operation
 
 
 async def _describe_external(cluster: Cluster, region: str, request: Json) -> Json:
-    """Describe the external KMS's AWS managed key. Terraform looks it up on every read of a replica to compare ARNs."""
+    """Describe the AWS managed key of the external KMS.
+
+    Terraform looks up this key whenever it reads a replica, to compare the key's ARN with the one that the replica
+    uses.
+    """
     settings = cluster.settings.kms
     if request["KeyId"] != AWS_MANAGED_ALIAS:
         raise _use_external(settings.endpoint)

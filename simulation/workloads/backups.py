@@ -211,7 +211,7 @@ class Backups(Transfers):
         await self._restore_backup(left[0]["BackupArn"], self._acknowledged, self._done)
 
     def check(self) -> None:
-        """Compare each restored table with the logs. The logs are complete only once no transaction is open."""
+        """Compare each restored table with a replay of the logs. Call it only when no transaction is open."""
         leaders = leaders_of(self.context.machines)
         states = {group_id: leader.host.replicas[group_id].state for group_id, leader in leaders.items() if group_id}
         for name, moment_ms in self.restored.items():

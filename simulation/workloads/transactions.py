@@ -297,7 +297,7 @@ class Transactions(Workload):
             self._record_read(call, ItemLocation(INDEXED, item["k"]["S"]), item)
 
     async def _transact_get(self, worker: int, locations: list[ItemLocation]) -> bool:
-        """Read several items atomically. A read of all the moving list's locations must find the list exactly once."""
+        """Read several items atomically. If `locations` covers MOVING_LOCATIONS, exactly one of those must exist."""
         call = self._call("get together")
         request = {"TransactItems": [{"Get": location.address} for location in locations]}
         response = await self.send(worker, "TransactGetItems", request)

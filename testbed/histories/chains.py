@@ -1,9 +1,11 @@
-"""Groups the calls on a register with unique values into chains that no other write can interrupt.
+"""Groups the calls on a register into chains. Requires that no value is written twice.
 
-A call that read or swapped a value took effect after that value's write and before any other write. So a chain (a
-write, its readers, the swap of its value, that swap's readers, and so on) is contiguous in every valid order, and only
-these blocks need ordering (testbed.histories.blocks). This follows Gibbons and Korach, "Testing Shared Memories"
-(1997), extended with swaps, returned old values and deletions. The invariant of testbed.histories.search applies.
+A call that read or swapped a value took effect after the write of that value and before the next write. A chain
+consists of a write, its readers, the swap that replaced its value, that swap's readers, and so on. No other write can
+interrupt a chain, so each chain is one block, and only the blocks need ordering (testbed.histories.blocks). This
+follows Gibbons and Korach, "Testing Shared Memories" (1997), extended with swaps, returned old values and deletions. As
+in testbed.histories.search, a call takes effect once, between its invocation and its return. An open call may take
+effect at any time after its invocation, or never.
 """
 
 from __future__ import annotations

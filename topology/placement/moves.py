@@ -1,8 +1,8 @@
 """Applies the catalog commands that change a partition's current or target replicas.
 
-The catalog records the target of a move, and the current replicas with the index at which the partition's own log
-committed them (the generation). Invariant: the current replicas are replaced only by those of a later generation, so
-late or duplicate commands have no effect. The functions never raise.
+The catalog records a partition's current replicas, their generation, and the target replicas of a move. The generation
+is the index at which the partition's own log committed that membership. Invariant: the current replicas are replaced
+only by those of a later generation, so late or duplicate commands have no effect. The functions never raise.
 """
 
 from __future__ import annotations

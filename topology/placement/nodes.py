@@ -59,7 +59,7 @@ def is_replaceable(catalog: pb.Catalog, node: pb.Node) -> bool:
 
 
 def is_outage(silent: Sequence[pb.Node], total: int) -> bool:
-    """Whether over a third of the nodes, in several AZs, are unresponsive. None is then marked lost automatically."""
+    """Whether over a third of the nodes, in several AZs, are silent. If so, no node is marked lost automatically."""
     return 3 * len(silent) > total and len({node.az for node in silent}) > 1
 
 

@@ -21,7 +21,8 @@ class NodeLoad(NamedTuple):
 def nodes_with_spare_cpu(catalog: pb.Catalog, partition: pb.Partition, loads: Mapping[str, NodeLoad]) -> list[str]:
     """Return the nodes that could take load off the partition's preferred leader, least busy first.
 
-    Each node is a follower or can take over the leader's replica. `loads` covers the live nodes.
+    A candidate is either a follower, or a node to which the leader's replica could move. `loads` has the load of each
+    live node.
     """
     leader = loads.get(partition.preferred_leader)
     if leader is None:

@@ -28,7 +28,7 @@ class Snapshot:
 
     @property
     def has_majority(self) -> bool:
-        """Whether these nodes hold a majority of the replicas of every partition."""
+        """Whether the nodes in this snapshot hold a majority of the replicas of every partition."""
         partitions = self.layout.partitions
         return bool(partitions) and all(2 * len(self._replicas[one.id]) > len(one.replicas) for one in partitions)
 

@@ -21,7 +21,7 @@ _Error = TypeVar("_Error", bound=CommandError)
 
 
 class Unknown(CommandError):
-    """A value that cannot be determined. Stored as a collection's element, it is raised when the element is used."""
+    """Raised for a value that cannot be determined. In a collection, it is stored as the element and raised on use."""
 
 
 class Invalid(CommandError):

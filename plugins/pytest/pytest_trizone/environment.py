@@ -33,7 +33,11 @@ class Overlay:
         return MutableMapping.setdefault(os.environ, key, value)
 
     def release_changed(self) -> set[str]:
-        """Return the variables that other code has set, including a region variable that was set to the same value."""
+        """Return the names of the overridden variables that other code has set since.
+
+        This includes a region variable that was set again to the same value. The overlay stops managing such a
+        variable.
+        """
         changed = {name for name, value in self._values.items() if _get(name) != value}
         repeated = {name for name, stored in self._regions.items() if _stored(name) is not stored} - changed
         for name in repeated:

@@ -54,7 +54,7 @@ class RunningCluster:
         return self._control, replace(addresses, environment={**addresses.environment, **own})
 
     def _check_endpoint(self, addresses: Addresses) -> None:
-        """Check that the endpoint is this cluster's router. With remapped ports, another database may be there."""
+        """Check that the endpoint is this cluster's router. If ports are remapped, it may be another database."""
         __tracebackhide__ = True
         router = Server(addresses.endpoints_of(addresses.region)[0], self._ca_file)
         try:

@@ -67,7 +67,7 @@ class Trial:
 
 
 def trials_in(run: Run) -> Iterator[Trial]:
-    """Yield one trial per fault, request shape and call path of the application, for the first such request."""
+    """Yield a trial for the application's first request with each combination of fault, request shape and call path."""
     positions, writes, seen = Counter[tuple[str, str]](), _Writes(), set()
     for at, request in enumerate(run.requests):
         for kind in request.faults:

@@ -80,7 +80,10 @@ class Recording:
         return ""
 
     def _awaits_delivery(self) -> bool:
-        """Whether a stream delivery is still to be logged. It is logged when it ends, after its function's requests."""
+        """Whether the request log still lacks a stream delivery that is expected.
+
+        A delivery is logged when it ends, so it appears after the requests that the invoked function made.
+        """
         run = self.run
         if self._injection is not None and self._injection.kind == "duplicate":
             return not run.injections

@@ -81,7 +81,7 @@ class Run:
                 return
 
     def call_writes(self, at: int) -> bool:
-        """Whether the call that has sent this read also writes, so that a wrong result can do harm."""
+        """Whether the application call that sent the read at `at` also writes, so that a wrong result can do harm."""
         return any(one.is_write for direction in (1, -1) for one in self.rest_of_call(at, direction))
 
 

@@ -80,7 +80,7 @@ def _start_keys(run: Run) -> set[str]:
 
 
 def _is_last_page(page: Request, start_keys: set[str]) -> bool:
-    """Whether the application stopped at this page although there was a next page."""
+    """Whether `page` has a LastEvaluatedKey from which the application never continued reading."""
     return bool(page.last_key) and start_keys.isdisjoint(identities([{"key": page.last_key}]))
 
 
