@@ -103,7 +103,7 @@ class RegionsSpec(Section):
 
 
 class EverythingSpec(Section):
-    """Indexes, a stream, a function and time to live on the table of `regions`, `transfers` and `backups`."""
+    """Adds indexes, a stream, a function and TTL to the table of the workloads `regions`, `transfers` and `backups`."""
 
     think_ms: ThinkMs = 100
 

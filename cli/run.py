@@ -120,7 +120,7 @@ def _report_crashes(cluster: Running) -> None:
 
 
 def _report_policies(cluster: Running) -> None:
-    """Print the routers' policy warnings now, because the cluster is deleted before `trizone status` could."""
+    """Print the routers' policy warnings. `trizone status` cannot show them later, as the cluster will be deleted."""
     for folder in cluster.folder.regions().values() or [cluster.folder]:
         settings = folder.settings()
         for line in access_warnings(settings, settings.routers, folder.cluster_id()):

@@ -53,7 +53,7 @@ class Pod:
 
     @property
     def is_founder(self) -> bool:
-        """Whether cluster.yaml lists this pod, and that node has not been removed from the cluster."""
+        """Whether cluster.yaml lists this pod as a node, and the node has not been removed from the cluster."""
         listed = [node for node in self.settings.nodes if node.id == self.name]
         return any(not removal_mark(self.config.parent / node.data_folder).exists() for node in listed)
 

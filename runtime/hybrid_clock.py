@@ -25,7 +25,7 @@ class HybridClock:
         return self._last
 
     def reading(self) -> int:
-        """Return the current time: at least every earlier timestamp, and less than every future result of `next`."""
+        """Return the current time. It is >= every earlier timestamp, and < every future result of `next`."""
         self._last = max(self._last, self._clock.wall_ms() << 16)
         return self._last
 

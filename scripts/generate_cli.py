@@ -47,7 +47,7 @@ def _index() -> Iterator[str]:
 
 
 def _section(command: Any, path: str, notes: dict[str, str]) -> Iterator[str]:
-    """The blocks for a command and its subcommands. Their notes are removed from `notes`."""
+    """Yield the Markdown blocks for a command and its subcommands. Each note that is used is removed from `notes`."""
     lines = [line.strip() for line in command.help.splitlines()]
     examples = [re.sub(r" {2,}", "    # ", line.removeprefix(_EXAMPLE)) for line in lines if line.startswith(_EXAMPLE)]
     description = " ".join(line for line in lines if line and not line.startswith(_EXAMPLE))

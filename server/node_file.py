@@ -37,7 +37,10 @@ class NodeFile:
         self._has_warned = False
 
     def load(self) -> catalog_pb2.Catalog:
-        """Return this cluster's newest list in the directory, so that a new router can use another's file. Blocks."""
+        """Return the newest list of this cluster's nodes among all routers' files in the directory. Blocks.
+
+        A new router, which has no file yet, can therefore use another router's.
+        """
         records = [_read(path) for path in self._path.parent.glob(f"[!.]*{_SUFFIX}")]
         own = [record for record in records if record.cluster_id == self._cluster_id]
         return max(own, key=lambda record: record.version, default=catalog_pb2.Catalog())

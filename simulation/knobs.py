@@ -364,7 +364,7 @@ def with_throttling(drawn: Knobs) -> Knobs:
 
 
 def with_extra_loads(drawn: Knobs, seed: int, weight: float = 1.0) -> Knobs:
-    """Add workloads from `_EXTRA_LOADS` in a few seeds. `weight` multiplies the share of such seeds."""
+    """In a small share of the seeds, add some workloads from `_EXTRA_LOADS`. `weight` multiplies that share."""
     draw = random.Random(f"{seed}/extra loads")
     if draw.random() >= _EXTRA_LOADS_PROBABILITY * weight:
         return drawn

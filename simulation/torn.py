@@ -1,6 +1,7 @@
-"""The TORN fault: kills a transaction's router or a leader between a vote and the outcome, and then its successors.
+"""The TORN fault: kills a transaction's router or a leader of one of its partitions, and may strike again later.
 
-It strikes only while a partition has voted yes and has not yet committed or aborted.
+It strikes only while a partition has voted yes and has not yet committed or aborted. The later strikes are aimed at the
+leaders that take over the transaction.
 """
 
 from __future__ import annotations
@@ -71,7 +72,7 @@ class TornTransactions:
             self._strike_successor(transaction_id, deaths - 1, _POLLS_MAX)
 
     def _strike_successor(self, transaction_id: bytes, deaths: int, polls: int) -> None:
-        """Strike again after all the transaction's partitions have leaders, but before the transaction is finished."""
+        """Kill another process once all the transaction's partitions have leaders, if the transaction is still open."""
 
         def poll() -> None:
             transaction = self._checks.open.get(transaction_id)

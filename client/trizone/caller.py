@@ -329,7 +329,10 @@ class Caller:
 
 
 def _is_final_cancellation(error: ServiceError) -> bool:
-    """Whether the partitions cancelled the transaction, which proves that its token had not been committed."""
+    """Whether the partitions cancelled the transaction. If so, no earlier attempt with its token had committed.
+
+    A cancellation because of throttling proves nothing about earlier attempts.
+    """
     return error.code == _CANCELED and not any(
         reason["Code"] in _THROTTLED_ACTION and _HISTORY_FULL not in reason.get("Message", "")
         for reason in error.members.get("CancellationReasons", ())

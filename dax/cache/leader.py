@@ -1,8 +1,11 @@
-"""A node's term as the leader: its own lease, the leases of its replicas, and the leadership record.
+"""A cache node's term as the leader: its own lease, the leases of its replicas, and the leadership record.
 
-The leader renews its lease when the record still shows its epoch, or when all other nodes confirm a recent grant. Hits
-therefore continue while the database is down, and an idle cache cluster writes nothing.
-Invariant: the lease ends at most LEASE_S after another node has replaced the epoch, and no replica's lease is longer.
+The leader renews its lease in either of two ways: it finds its own epoch in the record, which is in the database, or
+all other nodes confirm a lease that it recently granted them. So the cache keeps serving hits while the database is
+down, and an idle cache cluster writes nothing.
+
+Invariant: the leader's lease ends at most LEASE_S after another node has written a new epoch to the record. No
+replica's lease outlasts the leader's.
 """
 
 from __future__ import annotations
@@ -23,7 +26,10 @@ from wire.dax_pb2 import DaxGrant, DaxHello, DaxMessage, DaxPing, DaxWelcome
 
 
 class Leader:
-    """The leader role of a node that has just written `record`. The old leader's lease may last until `starts_s`."""
+    """The leader role of a cache node that has just written the leadership record `record`.
+
+    Its lease does not begin before `starts_s`, because the previous leader's lease may last until then.
+    """
 
     def __init__(self, state: NodeState, store: RecordStore, record: Record, starts_s: float) -> None:
         self._state = state

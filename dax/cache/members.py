@@ -16,7 +16,7 @@ from wire.dax_pb2 import DaxInvalidation, DaxMessage
 
 @dataclass(slots=True, eq=False)
 class Member:
-    """One replica's membership, which begins when the replica joins with an empty cache."""
+    """The leader's record of one cache replica. It is created when the replica joins with an empty cache."""
 
     name: str
     # On the leader's clock: when its lease has certainly ended.

@@ -118,7 +118,10 @@ class CacheNode:
 
     @asynccontextmanager
     async def reading(self, keys: Sequence[bytes], *, is_counted: bool = True) -> AsyncIterator[Reading]:
-        """Look up distinct keys, and afterwards cache what the caller has loaded. Raises no errors of its own."""
+        """Yield the cache's hits and misses for `keys`, which must be distinct. Raises no errors of its own.
+
+        When the block ends, the values that the caller has put into `Reading.loaded` are cached.
+        """
         found, ticket = await self._look_up(keys)
         reading = Reading(found, [key for key in keys if key not in found])
         for key in keys if is_counted else ():

@@ -106,5 +106,5 @@ async def forget_configuration(jobs: JobTable) -> bool:
 
 
 async def effective_ttls(jobs: JobTable, settings: DaxSettings) -> tuple[int, int]:
-    """The TTLs of the item cache and the query cache that the group in use sets, in milliseconds."""
+    """Return the TTLs of the item cache and the query cache in milliseconds, from the parameter group in use."""
     return (await read_configuration(jobs)).ttls(settings)

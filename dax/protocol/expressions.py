@@ -61,7 +61,7 @@ _Step = str | tuple[Any, int]
 
 
 def expression_members(compiled: Mapping[str, bytes], decoder: Decoder) -> dict[str, Any]:
-    """The request members for compiled expressions, which are given by parameter name. Raises ProtocolError."""
+    """Convert compiled expressions, keyed by parameter name, into DynamoDB request members. Raises ProtocolError."""
     if not compiled:
         return {}
     placeholders = Placeholders()

@@ -51,7 +51,10 @@ class Placeholders:
         return self._values.setdefault(identity, ((VALUE, identity), value))[0]
 
     def members(self, expressions: Mapping[str, list[Token]]) -> dict[str, Any]:
-        """The request members for these expressions: their texts, and the names and values that they use."""
+        """Convert `expressions`, which maps parameter names to tokens, into members of a DynamoDB request.
+
+        The result has the text of each expression, and any ExpressionAttributeNames and ExpressionAttributeValues.
+        """
         uses = Counter([token for tokens in expressions.values() for token in tokens if isinstance(token, tuple)])
         texts: dict[Token, str] = {}
         names: dict[str, str] = {}

@@ -12,7 +12,7 @@ _TRANSACTION_ACTIONS: Final = ("Put", "Update", "Delete", "ConditionCheck")
 
 
 def needs_of(method: Method, arn: str, actions: Iterable[str] = ()) -> list[Need]:
-    """Return a method's needs. A transaction needs one permission per action, such as `Put`, and none of its own."""
+    """Return the permissions that a method needs. A transaction needs only those of its actions, such as `Put`."""
     if method is Method.TRANSACT_GET_ITEMS:
         actions = ("Get",)
     elif method is not Method.TRANSACT_WRITE_ITEMS:

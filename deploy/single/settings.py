@@ -19,7 +19,7 @@ _PORT_MAX: Final = 65535
 
 
 def like_dynamodb_local(settings: ClusterSettings, *, shared_db: bool) -> ClusterSettings:
-    """Add the `dynamodb_local` section. Values in the settings file are kept, but -sharedDb sets `shared_db`."""
+    """Add the `dynamodb_local` section. The settings file's values win, unless the flag -sharedDb was passed."""
     given = settings.dynamodb_local.model_dump(exclude_unset=True) | ({"shared_db": True} if shared_db else {})
     return settings.model_copy(update={"dynamodb_local": DynamoDbLocalSettings(**{"reject_ping": True, **given})})
 

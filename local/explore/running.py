@@ -79,9 +79,9 @@ class Session:
 
 
 def replaying(token: str, note: Callable[[str], None]) -> Callable[..., int]:
-    """Return a replacement for `run_command` that injects the fault in `token`. Raises CommandError.
+    """Return a replacement for `run_command` that injects the fault described by `token`. Raises CommandError.
 
-    The returned function also reports failure if only the request log shows a bug.
+    Even if the command succeeds, the replacement fails when the request log shows a bug or no fault was injected.
     """
     try:
         sweep = Sweep.parse(token)

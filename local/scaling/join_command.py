@@ -53,7 +53,10 @@ def join_command(
 
 
 def _layout_at(seeds: Sequence[str], certificates: Certificates | None) -> catalog_pb2.Catalog:
-    """Return the layout that a seed node reports. It is empty if none responds, which the new node reports later."""
+    """Return the cluster's layout from a seed node, or an empty one if no seed responds.
+
+    Unreachable seeds are not an error here, because the new node reports them when it tries to join.
+    """
     with closing(Channels({seed: seed for seed in seeds}, certificates)) as channels:
         for call in channels.start(ADMIN_STATUS, data_pb2.StatusRequest(), data_pb2.NodeStatus, TIMEOUT_S).values():
             with suppress(grpc.RpcError):

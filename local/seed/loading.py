@@ -196,7 +196,7 @@ class _Load:
 
     @contextmanager
     def _unthrottled(self, table: str) -> Iterator[None]:
-        """Turn off the table's throttling during the block. After a failure, the next load turns it back on."""
+        """Turn off the table's throttling during the block. If the block fails, it stays off until the next load."""
         if self._throttler is not None:
             self._throttler.set("off", region=self._client.region, table=table)
         yield

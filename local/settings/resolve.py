@@ -130,9 +130,11 @@ def resolve(
 ) -> Resolved:
     """Return the settings and ports with which to run `wanted` in `folder`, which is an absolute path.
 
-    `http_port` is for the first router, and the others get the following ports. Members in `running` keep their ports.
-    With `keeps_ports`, replaced ports do not revert, because other regions rely on them. A busy port is replaced by the
-    first free one of `spare_ports`. `cores` is the number available on this machine, and `commands` is for hints.
+    The first router gets `http_port`, and the other routers get the ports after it. Members in `running` keep their
+    ports. A busy port is replaced by the first free one of `spare_ports`. With `keeps_ports`, a replacement from an
+    earlier run stays even if the configured port is free again, because other regions rely on the replacement.
+
+    `cores` is the number of CPU cores available on this machine. `commands` are the command lines to suggest in hints.
     Raises CommandError if the settings are incompatible with the data, or a port that cannot be replaced is in use.
     """
     if previous is not None:
@@ -201,7 +203,7 @@ def _candidates(use: PortUse, known: PortUse | None, *, keeps: bool) -> tuple[in
 
 
 def _requested_ports(settings: ClusterSettings) -> Iterator[tuple[PortUse, str]]:
-    """Yield each configured port with its host. HTTP ports come first, so that no chosen port can take them."""
+    """Yield each configured port with its host. HTTP ports come first, before any busy port gets a replacement."""
     for router in settings.routers:
         yield PortUse(router.id, HTTP_PORT, router.http_port, 0), router.bind_host
     for node in settings.nodes:

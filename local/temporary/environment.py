@@ -31,7 +31,7 @@ def redirected(
 ) -> dict[str, str]:
     """Return `environment` with the variables in `cluster` added. The cluster's routers are at `host`.
 
-    With `keeps_region`, for a cluster that serves every region, a region that the user has set is kept.
+    Set `keeps_region` if the cluster serves every region. A region that is set in `environment` is then kept.
     """
     result = {name: value for name, value in environment.items() if name not in REMOVED} | dict(cluster)
     result |= dict.fromkeys(_SWITCHED_OFF, "false") | dict.fromkeys(_ENDPOINTS, cluster["AWS_ENDPOINT_URL"])

@@ -53,7 +53,10 @@ def unsettled_tables(catalog: catalog_pb2.Catalog) -> list[catalog_pb2.Table]:
 
 
 def is_routine(table: catalog_pb2.Table) -> bool:
-    """Whether an unsettled table is simply being created or deleted, which concerns only leaders and routers."""
+    """Whether a table is only being created or deleted, without a data load or encryption.
+
+    Such a change involves only the partitions' leaders and the routers, so it does not wait for the other nodes.
+    """
     is_special = table.was_loaded or table.load_job_json or is_encrypting(table)
     return table.state != catalog_pb2.TABLE_ACTIVE and not is_special
 
@@ -135,7 +138,7 @@ def _being_built(table: catalog_pb2.Table) -> Iterator[catalog_pb2.Index]:
 def add_progress(
     report: data_pb2.NodeReport, unsettled: Iterable[catalog_pb2.Table], partition: int, applied: AppliedState
 ) -> None:
-    """Add a partition's dropped ids and index build progress to `report`."""
+    """Add to `report` the tables and indexes that a partition has dropped, and the progress of its index builds."""
     for table in unsettled:
         for table_id in ids_to_drop(table):
             if table_id in applied.dropped_tables:
@@ -319,7 +322,10 @@ class _Readiness:
         return all((table_id, partition) in facts for partition in self._partitions)
 
     def _is_served(self, table_id: int, *, by_nodes: bool = True) -> bool:
-        """Whether all live processes have the catalog version in which this leader first saw the table or index."""
+        """Whether all live routers, and with `by_nodes` all live nodes, have a catalog that lists the table or index.
+
+        They need at least the catalog version in which this leader first saw the id.
+        """
         served_version = self._served_by_all if by_nodes else self._served_by_routers
         return served_version >= self._book.seen_at_version.setdefault(table_id, self._version)
 

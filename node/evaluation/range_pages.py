@@ -1,17 +1,17 @@
 """Evaluates one page of a Query or Scan in one partition, in slices. Reads the store but never writes.
 
-Each slice starts a new scan where the previous slice ended. No iterator outlives a slice, so none pins memory or files,
-and a read simply continues after a snapshot is installed. Each slice sees one consistent state, which is never older
-than that of the previous slice.
+A slice is a short stretch of work on the event loop. Each slice starts a new scan where the previous slice ended. No
+iterator outlives a slice, so none pins memory or files, and a read simply continues after a snapshot is installed. Each
+slice sees one consistent state, which is never older than that of the previous slice.
 
-A slice is limited by work units, which also apply in the simulation's virtual time, and by the clock, because the cost
-of a filter is unpredictable. The clock is checked between entries. If one entry or the expressions themselves would
-take too long, slices only gather records, and `evaluate` filters them in a thread.
+A slice has two limits. The limit on work units also applies in the simulation's virtual time. The time limit, which is
+checked between entries, is needed because the cost of a filter is unpredictable. If one entry or the expressions
+themselves would take too long, slices only gather records, and `evaluate` filters them in a thread.
 
 Invariant: entries are evaluated in key order, each is counted before it is filtered, and the entry that fills the page
-is included. `last_key` is set exactly when the item or byte limit ended the page, even if no entry follows. The
-exception is a range with no possible key left: DynamoDB also omits the last key in that case, and rejects it as a start
-key (dynamo.queries.start_keys).
+is included. `last_key` is set exactly when the item or byte limit ended the page, even if no entry follows. There is
+one exception: if no key could follow the last entry within the range, `last_key` is omitted. DynamoDB omits it too, and
+rejects such a key as a start key (dynamo.queries.start_keys).
 """
 
 from __future__ import annotations
@@ -180,7 +180,7 @@ class RangeReader:
         return _UNITS_PER_SLICE + evaluated
 
     def _step_evaluating(self, entries: Iterator[tuple[bytes, bytes]], units: int, until_s: float) -> int:
-        """Run a slice over entries that are local index pointers or have to be decoded."""
+        """Run a slice in which each entry is evaluated: it points from a local index to an item, or must be decoded."""
         size_of, entry, taken, monotonic = _SIZE.unpack_from, _NO_ENTRY, _UNITS_PER_SLICE, self._monotonic
         for entry in entries:
             value = entry[1]
@@ -224,7 +224,7 @@ class RangeReader:
 
     @property
     def is_expensive(self) -> bool:
-        """Whether `evaluate` must run now, in a thread."""
+        """Whether the caller must now run `evaluate` in a thread, because the pending work is too slow for a slice."""
         if self.is_done:
             return bool(self._deferred) or self._needs_thread(self._last_record)
         return self._deferred_bytes >= PAGE_BYTES_MAX

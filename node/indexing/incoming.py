@@ -39,9 +39,9 @@ class IncomingFeeds:
         return bool(self._feeds)
 
     def arrived(self, sender: str, message: PartitionMessage, is_splitting: bool) -> None:
-        """Handle a FEED from a partition's leader. The caller must schedule a turn.
+        """Handle a FEED message, which carries another partition's index changes. The caller must schedule a turn.
 
-        A new feed is rejected while a Split entry is in flight (`is_splitting`), as the hash range may soon shrink.
+        New changes are rejected while a Split entry is in flight (`is_splitting`), as the hash range may soon shrink.
         """
         feed = log_pb2.IndexFeed.FromString(message.body)
         source, lineage = feed.source, self._state.lineage

@@ -286,7 +286,7 @@ class Leadership:
     def _handle_retry(self, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> bool:
         """Handle a write that may be a duplicate. Return False if it must be evaluated as a new write.
 
-        Otherwise the write gets the stored response, joins the attempt in flight, or gets FORGOTTEN or ASK_PARENT.
+        True means that the write got the stored response, joined an attempt in flight, or got FORGOTTEN or ASK_PARENT.
         """
         request_id = operation.request_id
         answer = self._state.stored_response(request_id)

@@ -106,7 +106,7 @@ def handle_transaction_end(
 def handle_vote_query(
     context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
-    """Handle TRANSACTION_ASK: repeat the existing vote, or log a no vote if there is none."""
+    """Handle TRANSACTION_ASK: respond with this partition's vote. If it has not voted, log a vote of "no"."""
     known = context.transactions.response(operation.key)
     if known is not None:
         proposal.readers.append((session, operation.id, Decision(OK, returned=known)))

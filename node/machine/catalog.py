@@ -42,7 +42,10 @@ class CatalogPartitionState(PartitionState):
         return results
 
     def recover_from_quorum_loss(self) -> int:
-        """Skip the ids and versions that lost entries may have used. Partitions may hold rows of a lost table."""
+        """Skip the table ids and catalog versions that lost log entries may have used.
+
+        An id must not be reused, because partitions may still hold rows of a table that the catalog has lost.
+        """
         self.catalog.skip_forgotten()
         self._save()
         return super().recover_from_quorum_loss()

@@ -54,10 +54,10 @@ class Births(Protocol):
         ...
 
     def catch_up(self, parent_id: int, split: log_pb2.Split, snapshot_index: int) -> bool:
-        """Apply `split` from the log, if the log has it, before a snapshot that includes the split is installed.
+        """Prepare to install a snapshot that was taken after `split`. If the parent's log has the split, apply it.
 
-        Return True if the log lacks the split but the current state may hold the last copy of the child's rows. The
-        caller must then split the current state before it installs the snapshot.
+        Return True if the log lacks the split, and the parent's current state may hold the last copy of the child's
+        rows. The caller must then split that state itself before it installs the snapshot.
         """
         ...
 

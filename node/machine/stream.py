@@ -130,7 +130,10 @@ class StreamRecords:
             self.stored.shards[-1].end = self._next_position(hybrid_time)
 
     def split(self, partition: int, hybrid_time: int, log_index: int) -> data_pb2.StreamShards:
-        """Split the stream with its partition. Returns the child's initial record, which has no rows or trim marks."""
+        """Split the stream when its partition splits. Returns the child partition's shard record for this stream.
+
+        The child starts with no stream rows and nothing trimmed.
+        """
         stored = self.stored
         child = data_pb2.StreamShards(table_id=stored.table_id, view=stored.view, rollovers=stored.rollovers)
         if not self.is_open:
@@ -195,7 +198,7 @@ class StreamRecords:
 
     # ------------------------------------------------------------------ reading
     def describe(self) -> data_pb2.StreamShards:
-        """Return the stored shard record, with the last positions that a STREAM_SHARDS response adds."""
+        """Return the body of a STREAM_SHARDS response: the stored shard record, plus the last positions."""
         described = data_pb2.StreamShards(last_position=self.last_position)
         described.MergeFrom(self.stored)
         for shard in described.shards:

@@ -17,7 +17,11 @@ from replication.ports import Family, Store
 
 
 def can_create_group(store: Store, group_id: int, parent: GroupJournal, index: int) -> bool:
-    """Whether this node has never had the group, and no deleted replica of the parent here had reached `index`."""
+    """Whether this node may create the child group `group_id` for the split at `index` of the parent's log.
+
+    It may not if it has ever had the child group, or if the log of an earlier, deleted replica of the parent on this
+    node had reached `index`.
+    """
     return store.get(Family.META, membership_key(group_id)) is None and not parent.previous_replica_reached(index)
 
 

@@ -171,7 +171,7 @@ class GroupJournal(Journal):
             raise JournalCorrupt(f"group {self._group_id}: entry {index} has an invalid membership") from error
 
     def _fold_memberships(self, membership: Membership) -> None:
-        """Make `membership` the base's membership, and drop the memberships that it supersedes."""
+        """Record `membership` as the one in effect at the log's base, and drop the memberships up to its index."""
         if membership != self._memberships[0]:
             put_membership(self._store, self._group_id, membership)
         self._memberships = [membership, *[one for one in self._memberships[1:] if one.index > membership.index]]

@@ -150,9 +150,10 @@ class Progress:
         self.sent_commit_index = commit_index
 
     def try_to_hold(self, log: Sequence[LogEntry], period_start: float, settings: ReplicationSettings) -> bool:
-        """Hold back the new entries until the next period, if possible. The first entry of a period is sent at once.
+        """Try to delay this follower's new entries until the next heartbeat period. Returns whether they are delayed.
 
-        A message, a turn and a sync cost the follower the same however many entries they cover.
+        The first append of each period is never delayed. Batching the rest saves work, because a message, a turn and a
+        sync cost the follower the same however many entries they cover.
         """
         held_entries = log[-1][1] - self.next_index + 1
         self.is_held = (
@@ -207,7 +208,10 @@ class Progress:
             self.next_index = self.acknowledged_index + 1
 
     def update_match(self, leader_durable_index: int) -> bool:
-        """Raise `match_index` as far as the leader has synced. Return whether acknowledged entries await that sync."""
+        """Raise `match_index` to the index that the follower has acknowledged, but not beyond the leader's synced log.
+
+        Returns True if the follower has acknowledged entries that the leader has not synced yet.
+        """
         index = min(self.acknowledged_index, leader_durable_index)
         if index > self.match_index and self.is_trusted:
             self.match_index = index

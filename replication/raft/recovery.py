@@ -133,7 +133,10 @@ class Recovery:
             self._best_until = self._parts.monotonic() + _WAIT_TIMEOUTS * self._parts.settings.election_timeout_max_s
 
     def _has_better_candidate(self, position: tuple[int, int]) -> bool:
-        """Whether a recent candidate's log is newer than `position`. The damaged logs may not list that candidate."""
+        """Whether a candidate has recently reported a log that ends after `position`, which is a (term, index) pair.
+
+        The candidate need not be a known member, because logs that lost their tail may not list it.
+        """
         return position < self._best_position and self._parts.monotonic() < self._best_until
 
     def _surveyed_peers(self) -> list[str]:

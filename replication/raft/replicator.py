@@ -90,10 +90,11 @@ class Replicator:
         return sorted([followers[voter].match_index for voter in members.other_voters])[-members.peers_for_quorum]
 
     def preferred_follower(self, now: float) -> str | None:
-        """Return the single follower that commits and read rounds rely on, or None if all followers are needed.
+        """Return the one follower that this leader uses for commits and read rounds, or None if it must use them all.
 
-        A responsive follower that serves reads is preferred, because it gets every entry at once anyway. Otherwise the
-        first responsive voter in `members.ring` is chosen, so that all groups of a node agree and share frames.
+        A responsive follower that serves reads comes first, because it is sent every entry without delay anyway.
+        Otherwise the first responsive voter in `members.ring` is chosen. All groups on this node then choose the same
+        peer, so their messages can share frames.
         """
         chosen = None
         if self._members.peers_for_quorum == 1:

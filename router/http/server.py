@@ -228,7 +228,7 @@ class HttpServer:
         self._memory.take(unread_bytes)
 
     def writing_resumed(self, connection: HttpConnection) -> None:
-        """Release a connection's charge to the memory budget, after its buffer has drained or it has closed."""
+        """Stop counting a connection's unsent responses against the memory budget: they were sent, or it has closed."""
         self._memory.take(-self._unread.pop(connection, 0))
 
     def send(self, exchange: Exchange) -> None:

@@ -97,7 +97,9 @@ class RangePlan:
         )
 
     def units(self, bytes_read: int, fetched_units: int) -> float:
-        """Return the read units that a page consumes on the global index, or on the table and its local index."""
+        """Return the read units of a page. `fetched_units` covers items that a local index read fetched from the
+        table.
+        """
         return read_units(bytes_read, self.is_consistent) + (1.0 if self.is_consistent else 0.5) * fetched_units
 
     def render(self, call: Call, page: Page) -> bytes:

@@ -151,7 +151,7 @@ class TableCounts:
             self._port.call_later(max(1, int(took_ms)), self._cooldown_ended)
 
     def moved(self, run: _Run, part: _Part) -> None:
-        """Handle a split by dividing the rest of `part` among the partitions that now own it."""
+        """Handle a split by dividing the uncounted range of `part` among the partitions that now own that range."""
         partitions = self._copy.partition_map
         assert partitions is not None, "the count began with a map"
         if run.failures < limits.COUNT_FAILURES_MAX:

@@ -124,7 +124,7 @@ class Dispatcher:
     def cluster_time(self) -> int:
         """The newest hybrid time reported by a connected node, or 0 if there is none. Clients timestamp writes with it.
 
-        The oldest reported time can be hours behind, because a node that leads no partition sends nothing.
+        The oldest reported time would not do: a node that leads no partition sends nothing, so it can be hours behind.
         """
         return max(self.state.node_times.values(), default=0)
 

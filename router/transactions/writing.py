@@ -268,9 +268,10 @@ class _WriteTransaction:
             self._writer.port.call_later(limits.OTHER_VOTES_MS_MAX, partial(self._waited, transaction_id))
 
     def moved(self, transaction_id: bytes, partition: int) -> None:
-        """Retry because a partition has split and no longer owns all of its items.
+        """Retry the transaction, because `partition` has split and no longer owns all the items that were sent to it.
 
-        The other votes are discarded. Even a failed condition proves nothing until the token has been checked.
+        The other partitions' votes are discarded, even those with a failed condition. Until the idempotency token has
+        been checked, such a failure does not prove that the transaction must be cancelled.
         """
         if not self._is_over and transaction_id == self._id:
             self._votes[partition] = data_pb2.TransactionAnswer(vote=data_pb2.VOTE_NO)

@@ -139,7 +139,7 @@ def backup_needs(report: Mapping[str, Any]) -> Iterator[Need]:
 
 
 def schedule_needs(request: Mapping[str, Any], region: str) -> list[Need]:
-    """Return the permissions to change a schedule, which both creates and deletes its table's backups."""
+    """Return the permissions needed to change a backup schedule. A schedule both creates and deletes backups."""
     arn = table_arn(region, str(request.get("table")))
     return [Need("dynamodb:CreateBackup", arn), Need("dynamodb:DeleteBackup", f"{arn}/backup/*")]
 

@@ -51,7 +51,7 @@ def router_proof(gate: Gate) -> str:
 
 
 class SignIn:
-    """Authenticates requests, and manages links and sessions. Thread-safe. Its methods can raise Refusal."""
+    """Authenticates requests, and manages sign-in links and sessions. Thread-safe. Its methods can raise Refusal."""
 
     def __init__(self, gate: Gate | None, cookie_name: str, now_s: Callable[[], float], *, is_tls: bool) -> None:
         """Browsers do not separate cookies by port, so `cookie_name` must be unique to this router."""

@@ -119,7 +119,7 @@ class Chain:
         self.changes[first : first + len(runs)] = [merged]
 
     def needs_new_base(self, now_ms: int, interval_ms: int) -> bool:
-        """Whether a new base is worth its storage cost. It speeds up restores and lets older objects expire."""
+        """Whether a new base is worth its storage cost. A new base speeds up restores and lets older objects expire."""
         base, changed_bytes = self.bases[-1], sum(run.stored_bytes for run in self.recent())
         if len(self.bases) >= FREQUENT_BASES_MAX:
             interval_ms = max(interval_ms, DAY_MS)

@@ -86,7 +86,7 @@ class FolderStore:
         return True
 
     def create(self) -> None:
-        """Create the directory, unless it exists or has existed before."""
+        """Create the directory if it never existed. Raises StoreUnavailable if it existed and has disappeared."""
         if self.exists():
             return
         with self._translated():

@@ -1,6 +1,7 @@
 """Target tracking: computes the capacity that recent demand requires, and when the capacity can next change. Pure.
 
-Invariant: a decision needs a period that began after the last activity, so two processes never act on the same data.
+Invariant: a decision to scale needs an evaluation period that began after the last change of capacity. So two processes
+never both scale in response to the same demand.
 """
 
 from __future__ import annotations

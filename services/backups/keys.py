@@ -151,7 +151,7 @@ class RecordingKeys:
         )
 
     def note_all_under(self, key: ObjectKey) -> None:
-        """Record that all objects of the recording are now encrypted with `key`."""
+        """Record that all objects of the recording are now encrypted with `key`, and drop the oldest data keys."""
         self._progress[ENCRYPTED_WITH] = key_id(key)
         if self._data_keys:
             del self._progress[DATA_KEYS][:-DATA_KEYS_KEPT], self._data_keys[:-DATA_KEYS_KEPT]

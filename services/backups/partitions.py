@@ -66,7 +66,9 @@ class Partitions:
                 return
 
     async def mark_all(self, mark: data_pb2.RecordingMark) -> None:
-        """Wait until all partitions record, then log the mark in each. A child created later inherits its effect."""
+        """Wait until all partitions record, then log `mark` in each. A partition that is split off later inherits
+        it.
+        """
         await self.states()
         item = mark.SerializeToString()
         await _with_retries(partial(self._cluster.submit_to_all, data_pb2.RECORDING_MARK, self._stream_id, item))
@@ -87,9 +89,10 @@ class Partitions:
     async def items(
         self, partition: int, splits: int, after: bytes, time_min: int, *, from_snapshot: bool
     ) -> data_pb2.BasePage:
-        """Read a page of items after the key `after`. Raises PartitionMoved after more than `splits` splits.
+        """Read a page of items after the key `after`. Raises PartitionMoved if the partition has split again.
 
-        With `from_snapshot`, the live table is read only if no replica still has the snapshot.
+        `splits` is the number of the partition's splits that the caller knows of. With `from_snapshot`, the page comes
+        from the snapshot taken when the recording began, or from the live table if no replica still has that snapshot.
         """
 
         async def read(*, needs_snapshot: bool) -> data_pb2.BasePage:

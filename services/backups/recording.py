@@ -83,7 +83,7 @@ class Recording:
         return key
 
     async def end_stream(self) -> None:
-        """Stop recording on the partitions, which also lets the deletion of the table finish."""
+        """Stop recording on the partitions. If the table is being deleted, this lets the deletion finish."""
         end = catalog_pb2.EndRecording(stream_id=self._stream.stream_id)
         await self.cluster.command(catalog_pb2.CatalogCommand(end_recording=end))
 

@@ -52,7 +52,7 @@ def is_opening(cluster: Cluster, job: Job) -> bool:
 
 
 async def begin_recording(cluster: Cluster, table: TableInfo, job: Job, plan: ChangePlanner) -> None:
-    """Apply a plan that may add the recording of `job`, and wait until all partitions record."""
+    """Change the table as `plan` says. If that starts a recording for `job`, wait until all partitions record."""
     await cluster.jobs.create()
     await cluster.change_table(table, plan)
     if recording_name(job.kind, job.id) in cluster.copy.recordings:

@@ -53,7 +53,10 @@ async def run(context: Context, lease: Lease) -> None:
 
 
 async def _sleep(cluster: Cluster, lease: Lease, seconds: float, encrypts_all: bool) -> None:
-    """Sleep, but stop early if `encrypts_all` changes, because that change alone may not wake this job."""
+    """Sleep, but stop early if the catalog's `encrypts_all` setting no longer equals the argument.
+
+    The setting is polled, because a change of it does not always wake this job.
+    """
     until_s = cluster.clock.monotonic() + seconds
     while not lease.stopping.is_set() and encrypts_all == cluster.copy.tables.encryption.encrypts_all:
         left_s = until_s - cluster.clock.monotonic()

@@ -1,7 +1,7 @@
 """Finds the key ranges of throttled tables that stay close to their limit. Pure.
 
-Invariant: if the total use of a key range exceeds the threshold, at least one process exceeds its equal share of the
-threshold, and detects that without any read.
+Invariant: if n processes together use more of a key range than the threshold, at least one of them uses more than 1/n
+of the threshold. That process detects the hot range from its own counts, without reading those of the others.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Authorizes access to the hot keys of a table or global index, and to the items in the request log.
 
-Invariant: a caller sees keys only if it may scan them, and if no policy makes that depend on the partition key.
+Invariant: a caller sees keys only if its policies allow a Scan of those keys for every possible partition key value.
 """
 
 from __future__ import annotations

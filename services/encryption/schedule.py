@@ -17,7 +17,10 @@ OVERDUE_MS: Final = 1000
 
 
 def _name(table: TableInfo) -> str:
-    """Return a table's schedule key. It changes when the KMS key fails or recovers, so each outage is timed anew."""
+    """Return a table's name in the schedule. The name changes when the table's KMS key fails or recovers.
+
+    Each outage of the key is therefore timed anew.
+    """
     return f"{table.table_id} {0 if table.key_problem is None else table.key_problem.since_ms}"
 
 

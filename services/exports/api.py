@@ -113,7 +113,7 @@ async def _new_job(cluster: Cluster, call: Call, request: Json, claim: TokenClai
 
 
 def _period(given: Json, window: RecoveryWindow, period_ms_min: int) -> tuple[Json, Json]:
-    """Return the description's IncrementalExportSpecification, and the job's source, for an incremental export."""
+    """For an incremental export, return the members to add to its description, and the source that its job reads."""
     from_ms, to_ms = _time_ms(given, "ExportFromTime", 0), _time_ms(given, "ExportToTime", window.latest_ms + 1)
     if not max(period_ms_min, 1) <= to_ms - from_ms <= PERIOD_MS_MAX:
         text = f"ExportToTime must be between {period_ms_min / 1000:g} seconds and 24 hours after ExportFromTime"

@@ -44,7 +44,11 @@ class Line(NamedTuple):
 
 class Lines:
     def __init__(self, description: Json, key_schema: KeySchema, key_range: KeyRange | None = None) -> None:
-        """`key_range` overrides the filter's own range, which is wrong if `key_schema` lacks the table's hash key."""
+        """`key_range`, if given, replaces the range of keys that the export's filter computes.
+
+        Pass it if the table hashes its keys with a secret (`KeySchema.hash_key`) that `key_schema` lacks, because the
+        filter's range is then wrong.
+        """
         self._key_schema = key_schema
         self._filter = ExportFilter(description.get("FilterSpecification", {}), key_schema)
         self._keys = key_range or self._filter.keys

@@ -62,7 +62,10 @@ class Cursors:
                 self.by_partition[partition] = self._inherited(partition_map.parents.get(partition, 0))
 
     def _inherited(self, parent: int) -> Cursor:
-        """Return a child's first cursor, which continues the parent's copy and starts its own outbox at 0."""
+        """Return the first cursor of a partition that was split from `parent`.
+
+        The child continues copying items where the parent's cursor stands, and sends its own outbox from position 0.
+        """
         cursor = self.by_partition.get(parent)
         return Cursor() if cursor is None or cursor.epoch < 0 else replace(cursor, position=0, awaited_parent=parent)
 

@@ -1,6 +1,7 @@
 """The operations ImportTable, DescribeImport and ListImports.
 
-Invariant: a description consists of its job's `spec["asked"]`, the counts in its progress, and `progress["outcome"]`.
+Invariant: an import's description is built from its job alone: from the request in `spec["asked"]`, the counts in
+`progress`, and `progress["outcome"]`.
 """
 
 from __future__ import annotations

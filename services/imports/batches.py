@@ -136,7 +136,8 @@ class Batcher:
     def batches(self, objects: list[ObjectInfo], start: Position) -> Iterator[Batch | int]:
         """Yield the batches from `start` on. Raises ImportFailed, Stopped and StoreUnavailable.
 
-        During long reads, also yield the number of bytes read, which reports progress and frees the thread.
+        During a long read, also yield the number of bytes read so far, so that the caller can report progress and use
+        the thread for other work.
         """
         before_bytes = sum(one.size_bytes for one in objects[: start.objects])
         for name, size_bytes in objects[start.objects :]:

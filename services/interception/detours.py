@@ -1,7 +1,7 @@
-"""Ports that sit between one request's operation and the partitions, and reject or redirect what it submits.
+"""Detours inject a fault into one request, by rejecting or redirecting what its operation sends to the partitions.
 
 Invariant: the operation still validates and authorizes the whole request and renders its own response. A bad request
-therefore keeps its error, and a fault looks exactly like the real event.
+therefore gets its usual error, and an injected fault looks exactly like a real one.
 """
 
 from __future__ import annotations

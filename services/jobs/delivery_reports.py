@@ -59,7 +59,7 @@ class RouterChannel(asyncio.Protocol):
     async def report(self, report: DeliveryReport) -> bool:
         """Send a report, and return whether to deliver the batch again. If so, the caller must call `end_duplicate`.
 
-        Suspends only if `report.may_repeat` is set.
+        It waits for the router's decision only if `report.may_repeat` is set, and otherwise never suspends.
         """
         if self._transport.is_closing() or self._transport.get_write_buffer_size() > UNREAD_BYTES_MAX:
             return False

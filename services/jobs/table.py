@@ -209,7 +209,11 @@ class JobTable:
         await self.revise(job, {}, is_active=True)
 
     async def update(self, job: Job, changes: Json, *, same: tuple[str, ...], rising: str = "") -> Job | None:
-        """Apply `changes` if the fields in `same` are unchanged and `rising` increases. Return the new job, or None."""
+        """Apply `changes` to the stored job and return the result, or return None if one of these conditions fails.
+
+        The stored fields named in `same` must equal those of `job`. If `rising` names a field, `changes` must increase
+        it.
+        """
         expected = {name: {"Value": _value(getattr(job, name))} for name in same}
         below: Json = {}
         if rising:

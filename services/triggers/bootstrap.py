@@ -97,7 +97,7 @@ def _set_up_logging() -> _LogHandler:
 
 
 class _SdkFinder:
-    """Finds the server's copy of boto3 for an interpreter that has none, as Lambda's runtime provides one."""
+    """Imports the server's copy of boto3 if the function's interpreter has none. On Lambda, boto3 is always there."""
 
     def __init__(self, folder: str) -> None:
         self._folder = folder

@@ -1,7 +1,7 @@
-"""Lambda's operations on event source mappings and their tags.
+"""Lambda's operations on event source mappings and their tags. Requests already satisfy the service model.
 
-Requests already satisfy the service model. Invariant: a mapping is stored together with its first checkpoints, so
-LATEST means the time of the call, however late a worker starts the job.
+Invariant: a new mapping is stored together with its first checkpoints. The starting position LATEST therefore means the
+time at which the mapping was created, however late a worker starts its job.
 """
 
 from __future__ import annotations

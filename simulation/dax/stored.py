@@ -45,7 +45,7 @@ _REGION_LATENCY_S = 0.005
 
 
 class Storage(NamedTuple):
-    """The clusters behind a DAX run. The cache nodes use the first one."""
+    """The database clusters of a DAX run, one for each entry of `knobs`. The cache nodes use the first cluster."""
 
     knobs: list[Knobs]
     is_strong: bool

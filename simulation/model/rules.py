@@ -159,7 +159,10 @@ def next_step(
 
 @cache
 def child_after_split(node: str, parent: Replica, child: Replica, entry: Log, snapshot: Log | None) -> Replica:
-    """Return the node's child replica after the parent applies the Split `entry`, directly or through `snapshot`."""
+    """Return the state of the child's replica on `node` after the parent's replica there has applied a split.
+
+    The parent applies the Split `entry` from its log, or installs `snapshot`, which includes the split.
+    """
     assert parent.log is not None
     disk, split = Disk([(PARENT, parent), (CHILD, child)], Membership()), _split_record(entry)
     journal = disk.logs[_PARENT_ID]

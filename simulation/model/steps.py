@@ -60,9 +60,9 @@ class GroupSteps:
             yield from (Step(text, state.spend("leader_changes"), True) for text, state, _ in self._elections())
 
     def catch_up(self) -> list[Step]:
-        """Return the replication steps for the first lagging follower, provided that there is exactly one leader.
+        """Return the steps that replicate to the first lagging follower, or [] unless there is exactly one leader.
 
-        Followers that may still apply a split are skipped.
+        While the run may still split, the parent group's followers that do not have the split are skipped.
         """
         leaders = [(node, replica) for node, replica in self.replicas.items() if replica.leads]
         for node, leader in leaders if len(leaders) == 1 else ():

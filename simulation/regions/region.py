@@ -115,7 +115,10 @@ class Region:
         return dict(sorted(held, key=lambda pair: pair[1].applied_time))
 
     def rows(self, table_id: int) -> dict[bytes, bytes]:
-        """Return a table's rows, with keys rehashed by the public hash so that all regions match. Raises Violation."""
+        """Return a table's rows for comparison between regions. Raises Violation if a key has the wrong hash.
+
+        Each region's table may hash keys differently, so the keys are rehashed with the common `TABLE_KEY`.
+        """
         rows = {key: row for state in self.states().values() for key, row in state.rows_after(table_id, b"")}
         schema = schema_of(self.table())
         if foreign := [key for key in rows if schema.rehashed(key) != key]:

@@ -1,16 +1,16 @@
 """Finds a valid order for the blocks that testbed.histories.chains builds from the calls on a register.
 
 Blocks must respect real time: block A precedes block B if a call of A returned before a call of B was invoked. A block
-is ready when no unplaced block must precede it. The only other state is whether the register has a value, which matters
-to blocks that must start with an empty register.
+is ready when no unplaced block must precede it. Some blocks must start with an empty register, so the search also
+tracks whether the register has a value. A creation is a block that must start empty and leaves a value.
 
 Invariant: the greedy choice is always safe, so no backtracking is needed:
-- No block requires a value, because calls that do are inside a chain. An empty register is therefore never worse, and a
-  block that does not change whether the register is empty is placed as soon as it is ready.
-- Among ready blocks of the same kind, the one with the earliest deadline can go first, because they can be swapped.
-- On an empty register, a creation (starts empty, leaves a value) goes before a write, and a write before a deletion. In
-  an order that has them reversed, the preferred block can be moved to the front: it is ready, the write or deletion
-  that then follows it discards its value, and the blocks after its old position find an empty register instead.
+- No block needs a value at its start, because the calls that need one are inside a chain. So an empty register is never
+  worse than a full one. A block that does not change whether the register is empty is placed as soon as it is ready.
+- Ready blocks of the same kind can be swapped, so the one with the earliest deadline can go first.
+- On an empty register, a creation is preferred to a write, and a write to a deletion. If a valid order has the
+  preferred block later, that block can be moved to the front, because it is ready. The write or deletion that was first
+  now follows it and discards its value. The blocks after its old position find an empty register, which is never worse.
 """
 
 from __future__ import annotations

@@ -23,7 +23,8 @@ PHANTOMS_SHOWN_MAX = 20
 class ReadStaleness:
     """The proven staleness of one eventually consistent read.
 
-    `versions` newer versions were known when the read began, the first of them for `stale_ms` milliseconds.
+    `versions` counts the versions newer than the returned one that were known when the read began. The first of these
+    versions had been known for `stale_ms` milliseconds.
     """
 
     versions: int

@@ -77,11 +77,14 @@ def capacity_of(table: TableInfo, index: IndexDefinition | None, *, is_write: bo
 
 
 def rules_of(capacity: Capacity, settings: CapacitySettings, partitions: int, peak: float = 0.0) -> Rules:
-    """Return the rate limits for a capacity. `peak` is the highest rate of any minute older than `capacity.peak_age_s`.
+    """Return the rate limits for a table or index. `peak` is its highest rate in a minute older than `peak_age_s`.
 
-    DynamoDB gives a table as many partitions as its throughput needs. Here, all tables share the cluster's partitions,
-    so each partition is divided into enough key ranges instead. One key can never exceed the limit of its key range.
-    `partitions` is the cluster's initial count, because counting splits would make all key ranges wider.
+    DynamoDB gives a table as many partitions as its throughput needs. Here, all tables share the cluster's partitions.
+    So each partition is divided into key ranges, each with its own limit, until there are enough for the throughput.
+    One key can never exceed the limit of its key range.
+
+    `partitions` is the number of partitions that the cluster started with. Counting later splits would give each
+    partition fewer, and therefore wider, key ranges.
     """
     if capacity.provisioned:
         ceiling = float(capacity.provisioned)

@@ -85,7 +85,7 @@ def can_finish(table: pb.Table) -> bool:
 
 
 def awaits_hot_keys(table: pb.Table, tables: Iterable[pb.Table]) -> bool:
-    """Whether the table's encryption must wait because the capacity history may still hold its keys in plaintext."""
+    """Whether encrypting `table` must wait until the capacity history, which holds its hot keys, is encrypted."""
     return table.region != SYSTEM_REGION and any(
         (one.region, one.name) == (SYSTEM_REGION, CAPACITY_TABLE) and one.encryption != pb.ENCRYPTED for one in tables
     )

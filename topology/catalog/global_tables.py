@@ -62,7 +62,10 @@ def is_changing(group: pb.GlobalTable | None) -> bool:
 
 
 def replicas_of(group: pb.GlobalTable) -> dict[str, pb.Member]:
-    """Return the replicas by region, including the local one. If a region has two, the later state wins."""
+    """Return the replicas by region, including the local one.
+
+    If a region has two members, the one in the later state wins. The order is CREATING, ACTIVE, LEAVING, GONE.
+    """
     replicas = sorted([own_member(group), *peers_of(group)], key=lambda one: (one.region, one.state))
     return {one.region: one for one in replicas}
 

@@ -116,7 +116,10 @@ def _inheriting(table_id: int, number: int, since_ms: int) -> pb.Throttling:
 
 
 def _is_same(current: pb.Throttling, new: pb.Throttling) -> bool:
-    """Whether the token buckets can be kept. Setting `left` resets them, unless the command is a retry."""
+    """Whether the entry `new` leaves the token buckets as they are.
+
+    An entry with `left` (the units to put in the buckets) resets them, unless it is a retry of `current`.
+    """
     if current.is_on != new.is_on or current.HasField("left") != new.HasField("left"):
         return False
     details = [(one.since_ms, one.left, one.is_frozen, one.index_id) for one in (current, new)]

@@ -69,9 +69,9 @@ class _Plan:
         return sorted(leaving, key=lambda replica: (not self.nodes[replica[1]].lost, replica))
 
     def donations(self, receiver: str) -> Iterator[tuple[int, str]]:
-        """Yield (partition, donor) for the replicas that a joining node could take to even out the load, best first.
+        """Yield (partition, donor node) for each replica that `receiver`, a joining node, could take, best first.
 
-        Each result takes into account the moves that the caller has planned since the previous result.
+        The moves even out the load. The caller may plan a move before it takes the next pair, which then allows for it.
         """
         stored = sum(size * len(self.replicas[one]) for one, size in self._sizes.items())
         held = sum(size for one, size in self._sizes.items() if receiver in self.replicas[one])

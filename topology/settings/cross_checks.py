@@ -103,7 +103,10 @@ def _regions(settings: ClusterSettings) -> Iterator[SettingsViolation]:
 
 
 def _private_links(settings: ClusterSettings) -> Iterator[SettingsViolation]:
-    """Check routers and key pairs. The need for TLS and an access file is checked later, once `--secure` is applied."""
+    """Check that each private link names a known router, and has both or neither of `cert_file` and `key_file`.
+
+    A link also needs TLS and an access file. That is checked later, once `--secure` is applied.
+    """
     routers = [router.id for router in settings.routers]
     for number, link in enumerate(settings.private_links):
         if link.router and link.router not in routers:

@@ -66,7 +66,10 @@ def path_of(caller: str) -> str:
 
 @lru_cache(maxsize=1024)
 def function_source(root: Path, caller: str) -> str:
-    """The text of the function in `path:line in function`, in any language. Empty if it cannot be found."""
+    """Return the source of the function named by `caller`, or "" if it cannot be found.
+
+    `caller` has the form `PATH:LINE in FUNCTION`. The search uses indentation, so it works in any language.
+    """
     match = re.fullmatch(r"(.+):(\d+) in (.+)", caller)
     if match is None or not os.path.isfile(root / match[1]):
         return ""

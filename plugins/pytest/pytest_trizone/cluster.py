@@ -226,7 +226,8 @@ class Cluster:
     def failover_after_write(self) -> Fault:
         """Apply the next write, but lose its response in a failover, so that the client gets InternalServerError.
 
-        boto3 then retries the write, and applies it twice unless it is idempotent. This takes about three seconds.
+        boto3 then retries the write, so a write that is not idempotent takes effect twice. The failover takes about
+        three seconds.
         """
         fault, self._has_injected = self._call("failover_after_write")["fault"], True
         return _FailoverFault(

@@ -67,7 +67,7 @@ class RunningCluster:
         raise InvalidUsage(f"{problem}\nnext: publish the cluster's port, or set TRIZONE_CONNECT_ENDPOINTS to its URL")
 
     def turn(self) -> AbstractContextManager[None]:
-        """Return a lock that keeps other workers from resetting or breaking the cluster."""
+        """Return a lock that keeps other pytest workers from resetting the cluster or injecting faults into it."""
         return self._control.locked()
 
     def seed(self, paths: Sequence[Path]) -> list[object]:

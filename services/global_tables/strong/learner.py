@@ -70,7 +70,10 @@ class Learner:
         await self.apply(entries or await self._quorum.read(after_slot, chosen.slot, with_bodies=True))
 
     async def copy_replica(self) -> None:
-        """Copy the items of a replica that has applied all trimmed entries. Raises Trimmed if there is none."""
+        """Copy the items of another replica, which must be ahead of this one and have applied every trimmed entry.
+
+        Raises Trimmed if no replica qualifies.
+        """
         heads = self._quorum.heads
         needed_slot = max(self.applied_slot + 1, *(head.trimmed_slot for head in heads))
         sources = [index for index in self._site.replica_members if heads[index].applied_slot >= needed_slot]
