@@ -21,7 +21,7 @@ _IS_THE_COMMAND = os.path.basename(sys.argv[0] if hasattr(sys, "argv") and sys.a
 
 
 def _exit_now(number: int, frame: FrameType | None) -> None:
-    """Exit without raising, because an import would wrap KeyboardInterrupt and cause a traceback."""
+    """Exit at once. A KeyboardInterrupt during an import could be wrapped in another error and print a traceback."""
     del number, frame
     os._exit(EXIT_INTERRUPTED)
 

@@ -291,7 +291,10 @@ def decode(source: replication_pb2.RaftMessage) -> PeerMessage:
 
 
 def _check_shared(message: Message) -> None:
-    """Raise CorruptMessage for truncated records. If found later, they would stop the process, not just the stream."""
+    """Raise CorruptMessage if a message that several groups share has a truncated record.
+
+    Here the error only closes the stream. During later processing, it would stop the process.
+    """
     if message.kind is Kind.APPENDS_OK:
         is_complete = len(message.chunk) % SHARED_ACKNOWLEDGEMENT.size == 0
     else:

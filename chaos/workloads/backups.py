@@ -111,7 +111,10 @@ class Backups:
         del self._waits_for[name]
 
     async def _from_backup(self, name: str) -> tuple[float | None, Mapping[str, int]]:
-        """Back up the table and start a restore. Return None and an upper bound on each account's transfers."""
+        """Back up the table and start restoring the backup.
+
+        Returns None as the restore time, and the most transfers that each account can have had in the backup.
+        """
         self._waits_for[name] = "its backup to become AVAILABLE"
         details = (await self._send("CreateBackup", TableName=TABLE, BackupName=name))["BackupDetails"]
         arn = details["BackupArn"]

@@ -60,7 +60,9 @@ class Security:
             copy_of(self.credentials)
 
     def requires_tls(self, address: str) -> bool:
-        """Whether plaintext must not be tried. Raises ValueError if the arguments also forbid TLS."""
+        """Whether the connection must use TLS. Raises ValueError if `tls=False` would expose credentials to the
+        network.
+        """
         protects_credentials = self.credentials is not None and not is_loopback(address)
         if self.tls is None:
             is_requested = self.environment.get("TRIZONE_TLS", "").lower() not in ("", "0", "false")

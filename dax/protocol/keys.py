@@ -55,9 +55,10 @@ def decode_key(schema: KeyAttributes, key_bytes: bytes, decoder: Decoder | None 
 
 
 def encode_key(schema: KeyAttributes, item: Item) -> bytes:
-    """The canonical key bytes of an item or a key. Raises ValidationException if it lacks a key attribute.
+    """The canonical key bytes of an item or a key. Raises ValidationException if a key attribute is missing.
 
-    A key that DynamoDB refuses for its content gets bytes that no valid key has, so the engine can report the error.
+    A key whose value DynamoDB would reject is still encoded, as bytes that no valid key has. The request then reaches
+    the database, which reports the error.
     """
     encoded = b""
     for position, (name, kind) in enumerate(schema):

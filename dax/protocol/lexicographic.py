@@ -1,8 +1,9 @@
 """Lexicographic decimals: the encoding of a numeric sort key, whose byte order is the order of the numbers.
 
-A number is written as 0.DIGITS times ten to the power of an exponent. The header holds the sign and the exponent. Each
-group of three digits then takes ten bits, and a last group says how many digits of the one before it count. A negative
-number is the bitwise complement of its absolute value, except for the zero bits that fill the last byte.
+A number is written as 0.DIGITS times ten to the power of an exponent. The header holds the sign and the exponent. The
+digits follow in groups of three, at ten bits a group. A ten-bit terminator then says how many digits of the last group
+are real rather than padding. A negative number is the bitwise complement of its absolute value, except for the zero
+bits that fill the last byte.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Encodes a projected item for the protocol: a map from each path's position to the value at that path.
 
-The engine returns a nested item in which the selected elements of a list are compacted, so their indexes are lost. The
-client compacts them in the same way. It is therefore enough to assign the elements, in order, to any indexes whose
-paths can hold them.
+The database returns a nested item whose lists hold only the selected elements, so the original list indexes are lost.
+They need not be recovered, because the client also closes the gaps when it rebuilds a list. It is enough to assign the
+elements, in order, to any of the requested indexes whose paths fit them.
 """
 
 from __future__ import annotations

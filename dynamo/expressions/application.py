@@ -142,7 +142,10 @@ def _apply_nested(update: Update, item: Item, names: Mapping[str, str], values: 
 
 
 def _add_written(written_bytes: int, size_bytes: int) -> int:
-    """Return the sum, or raise if it exceeds the item size limit. Fails early, as copies of a value add up fast."""
+    """Add a value's size to the bytes that an update has written. Raises ValidationException above the item limit.
+
+    Checking after each value stops an update early if it copies a large value many times.
+    """
     if written_bytes + size_bytes > ITEM_BYTES_MAX:
         raise validation(ITEM_TOO_LARGE)
     return written_bytes + size_bytes

@@ -220,7 +220,9 @@ class Controller:
         return self.kill(node=self.leader(region=region)["node"], region=region)
 
     def failover_after_write(self) -> Json:
-        """Arm a failover that loses the response to the next write. It replaces any failover that is still armed."""
+        """Make the next write trigger a failover in which its response is lost. Replaces a failover that is still
+        armed.
+        """
         self._disarm()
         result = self._inject("", FaultEffect())
         self._failover = result["fault"], Failover(self._clusters, self._waiter)

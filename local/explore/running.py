@@ -37,7 +37,7 @@ class Session:
     """The faults and the request log of a temporary cluster. Methods raise CommandError."""
 
     def __init__(self, environment: Mapping[str, str]) -> None:
-        """`environment` points a program at the cluster."""
+        """`environment` holds the variables that connect a program to the cluster."""
         url = environment[URL_VARIABLE]
         self._control = Control(url, environment.get("AWS_CA_BUNDLE", ""))
         # Requests that the log had dropped before they were read.

@@ -42,7 +42,7 @@ def last_security(folder: ClusterFolder) -> SecuritySettings | None:
 
 
 def prepare_files(settings: ClusterSettings, *, creates: bool = False) -> None:
-    """Issue the certificates that are missing or about to expire, if the authority's key is here.
+    """Issue the certificates that are missing or about to expire, if this machine has the certificate authority.
 
     With `creates`, first create the access file and the authority unless they exist. Raises CommandError.
     """

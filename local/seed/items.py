@@ -42,7 +42,7 @@ class Budget:
 
 
 class TableItems:
-    """The items of one table. Every method raises CommandError."""
+    """The items of one table. Its methods raise CommandError for invalid input."""
 
     def __init__(self, definition: Definition, budget: Budget) -> None:
         self.definition = definition

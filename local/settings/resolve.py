@@ -184,7 +184,10 @@ def resolve(
 
 
 def _is_second_cluster(wanted: ClusterSettings, previous: PreviousRun | None, http_port: int | None) -> bool:
-    """Whether the first router's HTTP port is overridden, which suggests that another cluster uses the file's ports."""
+    """Whether the first router's HTTP port differs from the one in the settings file.
+
+    That suggests that this is a second cluster, and that another cluster already uses the ports in the file.
+    """
     first = wanted.routers[0]
     if previous is None:
         return http_port is not None and http_port != first.http_port

@@ -84,12 +84,13 @@ class Supervisor:
     # --- up
 
     def up(self, timeout_s: float = START_TIMEOUT_S, before_cache_nodes: Callable[[], None] | None = None) -> None:
-        """Start what is missing and wait until the cluster serves.
+        """Start the processes that are not running, and wait until the cluster serves.
 
-        `before_cache_nodes` is called once the database serves. Cache nodes may need an upgrade to be finished first.
+        `before_cache_nodes` is called once the database serves, so that the caller can finish an upgrade before the
+        cache nodes start.
 
-        Raises CommandError with the reason and the last log lines, or InterruptedByUser; what this call started is
-        stopped again in both cases.
+        Raises CommandError with the reason and the last log lines, or InterruptedByUser. In both cases, the processes
+        that this call started are stopped again.
         """
         self._reload()
         require_root_key(self._folder, self._settings, self._names)

@@ -91,7 +91,10 @@ class ChildBirths:
         return True
 
     def apply_committed_splits(self) -> None:
-        """Apply the committed splits on followers now, because a message has arrived for an unknown group."""
+        """Make the follower replicas apply their committed splits now.
+
+        Called when a message arrives for an unknown group, which may be the child of one of those splits.
+        """
         for group_id, replica in list(self._replicas.items()):
             # A leader may apply only during a turn. Otherwise it would evaluate writes against a stale store.
             if not replica.group.is_leader and replica.group.apply_now(SPLIT_ENTRY_START):

@@ -166,7 +166,10 @@ class Replicas(dict[int, Replica]):
         return state
 
     def take_catalog(self, catalog: catalog_pb2.Catalog) -> bool:
-        """Update the known memberships and the unplaced replicas. Return whether the write batch has grown."""
+        """Adopt the catalog's newer memberships, and note which replicas it no longer places on this node.
+
+        Returns whether anything was added to the write batch.
+        """
         self._placement.take(catalog)
         self.unplaced = self._placement.unplaced(self)
         has_stored = False

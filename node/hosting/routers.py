@@ -1,4 +1,4 @@
-"""Sends catalog and leader updates to a node's routers, and marks the replicas that those routers read from.
+"""Sends catalog and leader updates to a node's routers, and tells each replica whether routers read from it.
 
 Invariant: a router receives updates in order, because they all travel in the frames of its stream.
 """

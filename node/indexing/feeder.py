@@ -117,9 +117,10 @@ class Feeder:
         return old
 
     def _future_records(self, state: _Target, waiting: deque[OutboxRecord], now: float, newest_ms: int) -> list[int]:
-        """Return the sendable records among those with future timestamps, which a wrong clock may have set hours ahead.
+        """Return the sequence numbers of the records that are due although their timestamps are in the future.
 
-        The index delay of such a record counts from when this leader first saw it.
+        A wrong clock may have set a timestamp hours ahead. The index delay of such a record therefore counts from when
+        this leader first saw the record.
         """
         first = next(dropwhile(lambda record: record.sequence <= state.applied, waiting))
         if first.written_ms - newest_ms <= self.delay_ms:

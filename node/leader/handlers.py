@@ -135,7 +135,10 @@ def handle_rows(
 
 
 def _charge_old_images(context: WriteContext, proposal: Proposal, table_id: int, keys: Iterable[bytes]) -> None:
-    """Count a stream's old images in the proposal's size, because small deletes can yield gigabytes of them."""
+    """Add the size of the old items to the proposal's size, if a stream records old images.
+
+    Otherwise one proposal of small deletes could produce gigabytes of stream records.
+    """
     if context.state.history.reads_old_items(table_id):
         proposal.size += sum([len(context.pending.newest(key) or b"") for key in keys])
 

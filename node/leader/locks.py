@@ -64,7 +64,9 @@ class Locks:
             self._drop_if_free(key, holder=b"")
 
     def watch(self, read_id: bytes, keys: list[bytes], time: int) -> int:
-        """Watch keys for changes, unless this read already has a watch. Return the hybrid time when the watch began."""
+        """Watch `keys` for changes, unless the read already has a watch. Return the hybrid time at which its watch
+        began.
+        """
         watches = self._watches
         while watches:
             oldest = next(iter(watches))

@@ -230,7 +230,7 @@ class PartitionState:
         self._index = index
 
     def release_entries(self, last_index: int) -> None:
-        """Store the rows that the history has deferred up to `last_index`, so that the log can be truncated."""
+        """Store the stream rows that exist only in log entries up to `last_index`, so that the log can be truncated."""
         # If the prefixes differ, the history belongs to a generation that a snapshot has just replaced.
         if self._read_prefix is self._prefix:
             self.history.release_entries(last_index)

@@ -51,14 +51,16 @@ def claim(
     rebuild_nonce: int | None = None,
     cut_nonce: int | None = None,
 ) -> None:
-    """Mark an empty store as this node's, or check that it is. `partitions` holds each group's initial members.
+    """Record that an empty store belongs to this node, or check that a used store does.
+
+    `partitions` holds each group's initial members.
 
     A `rebuild_nonce` (64 random bits) means that the node has lost all its data. The write that claims the empty store
-    then also marks its replicas, so that none votes before it is rebuilt. Every possible group is marked, because it is
-    unknown which replicas had moved here. The mark of an absent group costs nothing, and applies if the group arrives
-    later. A store that already has such marks is left unchanged.
+    then also adds rebuild marks, so that no replica votes before it is rebuilt. Every possible group gets a mark,
+    because it is unknown which replicas had moved to this node. A mark for a group without a replica here costs
+    nothing, and takes effect if a replica arrives later. A store that already has rebuild marks is left unchanged.
 
-    A `cut_nonce` means that the store has lost its latest writes. Its groups are marked too, but keep their data.
+    A `cut_nonce` means that the store has lost its latest writes. Its groups get marks too, but keep their data.
 
     Raises DataMismatch with a message that explains the difference and the remedy.
     """

@@ -178,7 +178,10 @@ class Heartbeats:
         peer.response = Message(Kind.HEARTBEATS_OK, 0, sent_at=message.sent_at, chunk=confirmed)
 
     def _receive(self, sender: str, message: Message, now: float) -> bytes:
-        """Pass the heartbeats to their groups, and return the records that carried nothing new."""
+        """Pass the heartbeats to their groups, and return the encoded heartbeats that the fast path has confirmed.
+
+        Any other heartbeat is delivered as an ordinary APPEND without entries.
+        """
         confirmed = b""
         for group_id, term, index in _HEARTBEAT.iter_unpack(message.chunk):
             group = self._groups.get(group_id)

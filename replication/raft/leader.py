@@ -60,7 +60,10 @@ class Leader:
         return min(at, self._read_retry_at) if self._reads else at
 
     def close(self) -> tuple[int, int]:
-        """Reject the waiting reads and report pending proposals as unknown. Returns the last round numbers."""
+        """Reject the waiting reads, and report the outcome of pending proposals as unknown.
+
+        Returns the numbers of the last read round and the last rebuild round.
+        """
         for read_callback in self._reads.fail_all():
             read_callback(None)
         proposals, self._proposals = self._proposals, {}

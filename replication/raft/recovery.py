@@ -140,14 +140,19 @@ class Recovery:
         return position < self._best_position and self._parts.monotonic() < self._best_until
 
     def _surveyed_peers(self) -> list[str]:
-        """Return the other voters. With only two voters, include the learner, whose promotion may have been lost."""
+        """Return the other voters. A group of two voters also surveys its learner, whose promotion may have been
+        lost.
+        """
         return self._members.peers if len(self._members.other_voters) == 1 else self._members.other_voters
 
     def _is_survey_complete(self) -> bool:
         return bool(self._reports) and all(peer in self._reports for peer in self._surveyed_peers())
 
     def _voters_since(self) -> tuple[int, int]:
-        """Return the membership entry's (term, index), or (0, 0) until _FRUITLESS_SURVEYS surveys have completed."""
+        """Return the (term, index) of the log entry that holds the current membership, for `log_survey.successor`.
+
+        Returns (0, 0) if that entry is not in the log, or if fewer than _FRUITLESS_SURVEYS surveys have completed.
+        """
         journal, index = self._journal, self._members.membership.index
         if self._complete_surveys >= _FRUITLESS_SURVEYS and journal.first_index < index <= journal.last_index:
             return journal.term_at(index), index

@@ -156,7 +156,10 @@ class RaftReplica:
         return leader.append(REGULAR + payload, callback) if leader is not None and leader.is_ready else None
 
     def read_barrier(self, callback: ReadCallback) -> None:
-        """Confirm the leadership for a read that arrived before this call."""
+        """Confirm the leadership for a read that arrived before this call, and pass the read index to `callback`.
+
+        `callback` gets None if the leadership cannot be confirmed.
+        """
         leader = self.leader
         if leader is not None and leader.is_ready:
             leader.read_barrier(callback)

@@ -41,7 +41,7 @@ class _Running:
 
 
 class Recordings:
-    """The recordings of one router. `access` is None on a cluster without an access file."""
+    """The permission recordings that are running on one router. `access` is None without an access file."""
 
     def __init__(
         self, access: AccessFiles | None, require: Callable[[Caller, Iterable[Need]], None], clock: Clock

@@ -76,7 +76,7 @@ class Buckets:
 
 
 class Draw(NamedTuple):
-    """A router's request to the shared buckets. The mappings hold units by key range or WHOLE."""
+    """A router's request to the shared buckets. The mappings hold capacity units, keyed by key range or by WHOLE."""
 
     # Units consumed beyond the router's stock. Negative for stock that it returns.
     spent: Mapping[int, float]

@@ -17,7 +17,10 @@ from wire.levels import CAPACITY_LEVEL
 
 
 class TableAccounts:
-    """The capacity accounts of a table and its global indexes. If the switch freezes one, the rest have none."""
+    """The capacity accounts of a table and its global indexes.
+
+    If the throttling switch is frozen, only the table or index that the switch names has accounts.
+    """
 
     def __init__(self, table: TableInfo, switch: Switch, parents: Mapping[int, int]) -> None:
         self.table = table

@@ -86,7 +86,10 @@ class CatalogCopy:
         return True
 
     def learn_split(self, parent: int, moved: data_pb2.Moved) -> bool:
-        """Add the children in a MOVED result to the map, ahead of the catalog. Returns whether the map changed."""
+        """Add the children that a MOVED result names to the partition map, even if the catalog does not have them yet.
+
+        Returns whether the map changed.
+        """
         known = self.partition_map
         if known is None or known.splits.get(parent, len(moved.children)) >= len(moved.children):
             return False

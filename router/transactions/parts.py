@@ -16,7 +16,10 @@ Locate = Callable[[bytes], int]
 
 
 def partitions_of(actions: Iterable[data_pb2.Operation]) -> tuple[int, ...]:
-    """Return the actions' partitions. The owner of the smallest key is first, so a retry finds its token there."""
+    """Return the actions' partitions, starting with the partition of the smallest key.
+
+    The first partition stores the transaction's idempotency token, so a retry must choose the same one.
+    """
     ordered = sorted((action.key, action.partition) for action in actions)
     return tuple(dict.fromkeys([partition for _, partition in ordered]))
 

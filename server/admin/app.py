@@ -236,7 +236,10 @@ class Application:
         return orjson.dumps({"code": code, "principal": caller.principal.arn, "expires_in_s": limits.LINK_S})
 
     def _session(self, caller: Caller) -> bytes:
-        """Return the principal and any denial, which a browser cannot read from a refused event stream."""
+        """Return the caller's principal and, if it may not read the cluster's state, the reason.
+
+        The page needs this route because a browser cannot read the error response of a refused event stream.
+        """
         denial = self._console.rights.denial(caller, routes.STATE)
         return orjson.dumps({"principal": caller.principal.arn, "state_denial": denial})
 

@@ -158,7 +158,10 @@ def _membership_changes(before: Catalog, now: Catalog) -> Iterator[Change]:
 
 
 def _moves(before: Catalog, now: Catalog) -> Iterator[Change]:
-    """Yield events for replica moves. A small move can start and end between samples, so replicas are compared."""
+    """Yield events for replica moves that have started, stopped or finished.
+
+    Finished moves are found by comparing the replica sets, because a small move can start and end between two samples.
+    """
     zones = {node.id: node.az for node in (*before.nodes, *now.nodes)}
     earlier = {partition.id: partition for partition in before.partitions}
     for partition in now.partitions:
@@ -178,7 +181,10 @@ def _moves(before: Catalog, now: Catalog) -> Iterator[Change]:
 
 
 def _splits(before: Catalog, now: Catalog) -> Iterator[Change]:
-    """Yield events for splits, which usually start and end between samples. Splits in the first layout are skipped."""
+    """Yield events for splits that have started or finished. Most splits do both between two samples.
+
+    If `before` is empty, the splits that have already finished are not reported.
+    """
     earlier = {partition.id: partition for partition in before.partitions}
     for one in now.partitions:
         if earlier and one.parent and one.id not in earlier:

@@ -16,7 +16,7 @@ from services.jobs.cluster import Cluster
 
 
 class LoopBridge:
-    """Must be created on the router's event loop. Its methods are called from the threads of the admin port."""
+    """Lets the threads of the admin port run coroutines on the router's event loop. Create it on that loop."""
 
     def __init__(self, cluster: Cluster, wait_s: float) -> None:
         self._cluster = cluster

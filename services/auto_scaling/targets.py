@@ -126,7 +126,7 @@ def target_of(table: TableInfo, address: Address) -> Target | None:
 
 
 def targets_of(table: TableInfo) -> Iterator[Target]:
-    """Yield the table's targets that are registered or have activities. Fast for a table that has none."""
+    """Yield the table's scalable targets that are registered or have scaling activities. Fast if there are none."""
     for name, encoded in (("", table.settings_json), *((one.name, one.settings_json) for one in table.indexes)):
         for kind in SCALING if b"Scaling" in encoded else ():
             target = target_of(table, Address(table.name, name, kind))

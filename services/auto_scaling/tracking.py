@@ -116,7 +116,7 @@ def _last_change(target: Target) -> Activity | None:
 
 
 def _may_raise(target: Target, wanted: int, window: Window) -> bool:
-    """Whether scaling out is allowed now. As on AWS, the cooldown allows only a larger increase than the last one."""
+    """Whether scaling out is allowed now. As on AWS, an increase during the cooldown must exceed the previous one."""
     last = _last_change(target)
     if last is None or target.policy is None:
         return True

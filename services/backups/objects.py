@@ -1,4 +1,7 @@
-"""Writes, checks and deletes archive objects. Each thread call handles one object, so cancellation is quick."""
+"""Writes, checks and deletes archive objects.
+
+Each call in a worker thread handles only one object, so that a job can be cancelled quickly.
+"""
 
 from __future__ import annotations
 

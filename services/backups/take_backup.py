@@ -46,7 +46,7 @@ async def run(context: Context, lease: Lease) -> None:
 
 
 def is_recording_changes(_context: Context, job: Job) -> bool:
-    """Whether the nodes may still keep every write to the table for this backup."""
+    """Whether the nodes may still be recording the table's writes for this backup."""
     return "is_paused" not in job.progress
 
 

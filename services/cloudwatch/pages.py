@@ -15,7 +15,10 @@ def token_of(position: tuple[str | int, ...]) -> str:
 
 
 def position_of(token: str | None, first: tuple[Any, ...], invalid: DynamoError) -> tuple[Any, ...]:
-    """Decode a token, or return `first` if there is none. Raises `invalid` unless its types match those of `first`."""
+    """Return the position in a pagination token, or `first` if there is no token.
+
+    Raises `invalid` if the token is malformed, or if its fields do not have the same types as those of `first`.
+    """
     if not token:
         return first
     try:

@@ -26,7 +26,10 @@ log = get_logger()
 
 
 async def begin_archival(cluster: Cluster, table: TableInfo) -> None:
-    """Mark a table as ARCHIVING. A replica first leaves its global table, and needs a second call after that."""
+    """Mark a table as ARCHIVING.
+
+    For a replica of a global table, this only makes the replica leave. Call it again once the replica has left.
+    """
     if table.key_problem is None or not table.is_active:
         return
     if table.global_table is not None:

@@ -1,6 +1,7 @@
-"""Converts item keys between a table's keyed hash and the public hash.
+"""Converts item keys between the hash that is keyed with a table's secret and the public hash, which has no secret.
 
-Keys travel with the public hash, because another region may have a different secret or a release without keyed hashes.
+Regions exchange keys with the public hash, because another region may have a different secret, or run a release without
+keyed hashes.
 """
 
 from __future__ import annotations

@@ -48,9 +48,10 @@ def read_json(text: Text) -> Iterator[Entry | InputFault]:
 def read_objects(
     text: Text, decoder: json.JSONDecoder, no_object: str, *, opens_scans: bool = True
 ) -> Iterator[tuple[Entry | InputFault, bool]]:
-    """Yield each JSON object unchanged, with whether it is one of the `Items` of a Scan. Raises Unreadable.
+    """Yield each JSON object, and whether it came from the `Items` of a saved Scan response. Raises Unreadable.
 
-    `no_object` is the reason given for other text. Without `opens_scans`, a saved Scan is a single object.
+    Text that is not an object yields an InputFault with the reason `no_object`. If `opens_scans` is False, a saved Scan
+    response is yielded as one object instead of item by item.
     """
     opening = _ARRAY_OR_SCAN if opens_scans else _ARRAY
     opened: Place | None = None

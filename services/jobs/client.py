@@ -64,7 +64,10 @@ class LocalClient:
         return response
 
     async def call_now(self, operation: str, **request: Any) -> Json:
-        """Like `call`, but use the table in the current catalog copy, and never a recreated table of the same name."""
+        """Like `call`, but bound to the table that the catalog copy has now.
+
+        If that table is deleted and another is created with the same name, the request never reaches the new table.
+        """
         call = AwaitedCall(target_of(operation), orjson.dumps(request), self._region)
         call.catalog_confirmed = True
         self._operations.run_native(operation, call, validator_for(operation).validate(orjson.loads(call.body)))

@@ -117,7 +117,10 @@ class Cluster:
         await call.response
 
     def authorize_again(self, call: Call, request: Json) -> None:
-        """Authorize again, as the table may have been replaced. Do not await before looking up the table."""
+        """Authorize the request again, because its table may have been replaced since the first authorization.
+
+        The caller must not await between this call and its lookup of the table.
+        """
         if call.caller.is_checked:
             self.services.authorize(operation_of(call), call, request)
 

@@ -240,7 +240,8 @@ class JobTable:
 
     @asynccontextmanager
     async def _waking_workers(self) -> AsyncIterator[None]:
-        """Wake the workers before and after the block, in case this process dies right after the block's write.
+        """Wake the workers before and after a write. The first wake-up matters if this process dies right after
+        writing.
 
         Waking changes the job table's revision, which the catalog sends to every router, so no polling is needed.
         """

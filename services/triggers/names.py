@@ -36,7 +36,10 @@ class Names:
         return self.located(self._find(FunctionSettings, self._settings.functions, name))
 
     def located(self, function: FunctionSettings) -> FunctionSettings:
-        """Return the function with absolute paths. The default root is the folder that its target is relative to."""
+        """Return the function's settings with absolute paths.
+
+        A relative target is resolved against the base folder, which is also the default root for that target's imports.
+        """
         if is_url(function.target):
             return function
         base, file = self._base(), Path(function.target.rpartition(":")[0])

@@ -1,4 +1,4 @@
-"""The clients of a core run, which put and get a few keys at any replica that acts as the leader of the key's range.
+"""The clients of a core run. They put and get a few keys, at any replica that claims to lead the key's partition.
 
 Invariant: the history of every key is linearizable, except for writes that were lost when disks dropped synced data.
 """

@@ -75,7 +75,10 @@ class History:
         self._reads.append((read, value, len(self._versions[read.key])))
 
     def outsider_took_over(self, wait_s: float) -> None:
-        """Record a takeover by a non-member. It cannot see the writes in flight, so it caches only after `wait_s`."""
+        """Record that a node which was not a member has become the leader.
+
+        Such a leader cannot see the writes in flight, so it starts caching only after `wait_s`.
+        """
         self._takeovers.append((self._world.now, self._world.now + wait_s / (1 + DRIFT_MAX)))
 
     def applied(self, key: str, value: str) -> bool:

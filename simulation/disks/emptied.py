@@ -15,7 +15,10 @@ from simulation.process import Machine
 
 
 def empty_founders(cluster: Cluster, rng: random.Random, seconds: float) -> None:
-    """Restart two founding nodes on empty directories, if every node has stored the ids of their real directories."""
+    """Restart two founding nodes on empty directories, and give them back their real directories after `seconds`.
+
+    Does nothing unless every node has already stored the ids of those real directories.
+    """
     machines = cluster.machines
     founders = [machines[node_id] for node_id in cluster.knobs.nodes if node_id in machines]
     victims = rng.sample(founders, min(2, len(founders)))

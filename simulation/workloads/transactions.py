@@ -248,7 +248,10 @@ class Transactions(Workload):
             self._known[_NAMES[location]] = _KnownList(location, elements)
 
     def _record_read(self, call: Transaction, location: ItemLocation, item: dict[str, Any] | None) -> None:
-        """Record the read of one item. Ignore a missing item of the moving list, because the list may be elsewhere."""
+        """Record the read of one item.
+
+        The moving list is stored at only one of MOVING_LOCATIONS at a time, so a missing item there is not recorded.
+        """
         if item is None and location in MOVING_LOCATIONS:
             return
         elements = _elements(item or {})

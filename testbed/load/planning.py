@@ -115,7 +115,7 @@ def endpoints_of(given: list[str] | None, data: Path, via: str) -> tuple[str, ..
 
 
 def access_of(given: list[str] | None, data: Path, *, sign: bool) -> Access:
-    """Return the credentials and CA file of the cluster in `data`. Neither is used for user-specified endpoints."""
+    """Return the credentials and CA file of the cluster in `data`, or OPEN if the user has `given` endpoints."""
     if given:
         return OPEN
     settings = ClusterFolder(data).settings()

@@ -114,7 +114,10 @@ class TablesByName:
         return self.by_name.get((region, name))
 
     def with_watched_keys(self) -> list[TableInfo]:
-        """The tables whose KMS keys need regular checks: external keys, and unusable ones until archival."""
+        """The tables whose KMS key needs regular checks because it is external or unusable.
+
+        A table is left out once its archival has begun to drop its data.
+        """
         return [
             table
             for table in self.by_id.values()

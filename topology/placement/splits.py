@@ -72,7 +72,7 @@ def last_split_ms(catalog: pb.Catalog, partition_id: int) -> int:
 
 
 def planned_count(catalog: pb.Catalog) -> int:
-    """The number of data partitions once all plans are carried out."""
+    """The number of data partitions after all planned splits."""
     return sum(1 + bool(partition.split.child) for partition in data_partitions(catalog))
 
 

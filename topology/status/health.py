@@ -59,7 +59,7 @@ def describe_partitions(partitions: Collection[int]) -> str:
 
 @dataclass(frozen=True, slots=True)
 class ClusterHealth:
-    """The counts that summarize a cluster's health. `leaders` includes partition 0, and has "" for no leader."""
+    """The counts that summarize a cluster's health. `leaders` maps each partition, including 0, to a node or ""."""
 
     nodes: int
     nodes_up: int

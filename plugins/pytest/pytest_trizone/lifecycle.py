@@ -103,7 +103,7 @@ class Lifecycle:
         self._update_redirect()
 
     def start_test(self) -> None:
-        """Reset the cluster for the test if necessary. Call it once the test's wide fixtures are set up."""
+        """Reset the cluster for the test if necessary. Call this after the fixtures above function scope are set up."""
         test = self._test
         if test.has_started or self._running:
             return

@@ -21,7 +21,7 @@ Layer = Mapping[str, Any]
 
 @dataclass(eq=False, slots=True)
 class WideFixture:
-    """One set-up of a wide fixture, until it has been torn down."""
+    """A fixture with class, module, package or session scope, from its set-up until its tear-down."""
 
     name: str
     # pytest's FixtureDef, or None for the setup_module of a package.
@@ -48,7 +48,7 @@ class _State(Enum):
 
 
 class Scopes:
-    """The wide fixtures of one pytest process, and what has happened in its cluster since the last reset."""
+    """Tracks a pytest process's fixtures above function scope, and what its cluster has done since the last reset."""
 
     def __init__(self) -> None:
         self.fixtures: list[WideFixture] = []

@@ -36,7 +36,7 @@ class _Connection:
 
 
 class SharedCluster:
-    """Starts or connects to its cluster when it is first needed; close it. Methods raise TrizoneError."""
+    """Starts or connects to a cluster on first use. The owner must call `close`. Methods raise TrizoneError."""
 
     def __init__(self, options: Options) -> None:
         self.options = options

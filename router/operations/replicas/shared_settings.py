@@ -45,7 +45,10 @@ def join_settings(group: pb.GlobalTable, received: Iterable[pb.SharedSetting]) -
 
 
 def share(group: pb.GlobalTable, values: Mapping[Key, Any], now_ms: int) -> None:
-    """Store `values` in `group` as its newest settings, regardless of clock skew. Raises LimitExceededException."""
+    """Store `values` as the global table's newest shared settings. Raises LimitExceededException.
+
+    Their timestamp is later than that of every existing setting, even if this machine's clock is behind.
+    """
     known = {one.index_name for one in group.settings}
     if len(known) > INDEX_NAMES_MAX and any(key.index_name not in known for key in values):
         raise limit_exceeded(

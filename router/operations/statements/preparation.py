@@ -70,7 +70,7 @@ def bind_request(request: dict[str, Any]) -> BoundStatement:
 
 
 def find_table(services: Services, call: Call, bound: BoundStatement) -> TableInfo:
-    """Return the statement's table. Raises ResourceNotFoundException, or NeedsCatalog before a strong catalog read."""
+    """Return the statement's table. Raises ResourceNotFoundException, or NeedsCatalog if the catalog may be stale."""
     table = find_active(services, call, bound.statement.table)
     if table is None:
         raise denied(call)

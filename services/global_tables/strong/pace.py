@@ -47,6 +47,7 @@ class Pace:
     def is_in_time(self, time_left_s: float, timeout_s: float) -> bool:
         """Whether a write can be expected to finish if it starts now.
 
-        A full submission timeout is always enough to try. Otherwise one slow round would block all later ones.
+        A write with the full `timeout_s` left always qualifies. Otherwise one slow round could raise the estimate so
+        far that no later round would start.
         """
         return time_left_s >= min(ROUNDS_IN_RESERVE * self.round_s, timeout_s)

@@ -93,7 +93,11 @@ class Proposer:
         )
 
     def _classify(self, submission: pb.Submission) -> _QueuedSubmission:
-        """Select the writes to attempt. If any are small, the large writes get no result and are resubmitted."""
+        """Choose which writes of a submission to attempt.
+
+        If the submission has both small and large writes, only the small writes are attempted. The large writes get no
+        result, so their sender submits them again.
+        """
         in_flight = {write.request_id for one in self._taken for write in one.writes}
         small: list[data_pb2.Operation] = []
         small_bytes = all_bytes = 0

@@ -1,7 +1,7 @@
 """Sends requests to the three acceptors of a journal, and tracks the state that they report to this process.
 
-Invariant: no request waits for the third acceptor. The data in flight to a hung member is bounded, so that member gets
-gaps in its journal instead.
+Invariant: a request waits for only two of the acceptors. The data in flight to each acceptor is limited, so an acceptor
+that hangs misses entries, and its journal has gaps.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class Quorum:
 
     @property
     def news(self) -> pb.JournalHead:
-        """The chosen and forgotten slots that a proposer announces to the acceptors."""
+        """The update for the acceptors: the highest chosen slot, and the slot up to which request ids were evicted."""
         return pb.JournalHead(chosen=self.chosen, forgotten_slot=self.forgotten_slot)
 
     def observe(self, ballot: int, chosen: pb.SlotBallot) -> None:
