@@ -36,7 +36,7 @@ class CatalogUnknown(Exception):
 
 
 class ClusterView(Protocol):
-    """-KEEP"""
+    """How a partition looks up the other partitions and sends messages to them."""
 
     def locate(self, hash16: bytes) -> int:
         """Return the partition that owned a hash before any split. Index changes go there. Raises CatalogUnknown."""

@@ -151,11 +151,7 @@ class RocksStore(_RocksReader):
         wall_ms: Callable[[], int] = SystemClock.wall_ms,
         flush_drive: Callable[[Path], None] = flush_drive,
     ) -> None:
-        """Open the store. Raises StoreError or StoreDamaged.
-
-        If the write-ahead log lacks synced writes, `allows_truncated_log` reports that in `self.cut` instead of
-        raising.
-        """
+        """Raises StoreError or StoreDamaged. With `allows_truncated_log`, lost writes are reported in `self.cut`."""
         try:
             folder.mkdir(parents=True, exist_ok=True)
         except OSError as refusal:
