@@ -1,7 +1,7 @@
 """Produces stale reads by holding the followers back, which is done by setting the replica delay to a reserved value.
 
 Invariants: only the catalog records whether the followers are held, so the hold ends when the cluster is reset or a
-user sets a delay. A delay that a user has set is never overwritten. Every wait is bounded, and requests proceed even if
+user sets a delay. A delay that a user has set is left alone. Every wait is bounded, and requests proceed even if
 holding or releasing fails.
 """
 
