@@ -89,7 +89,7 @@ def _listed_form(key: str) -> str:
 
 
 def check_key(key: str) -> None:
-    """Raises ValueError for a key that neither Trizone nor AWS would ever set."""
+    """Raises ValueError for a policy condition key that neither Trizone nor AWS would ever set."""
     key = _listed_form(key)
     if key in NAMES or key.startswith("kms:encryptioncontext:"):
         return

@@ -188,7 +188,10 @@ def _leading_key_condition(needs: list[Need]) -> Json:
 
 
 def _attribute_condition(needs: list[Need]) -> Json:
-    """Return a condition on attribute names. It is empty if a request returned whole items: it would hide nothing."""
+    """Return a policy condition that allows only the attribute names in `needs`.
+
+    The result is empty if any request returned whole items, because the condition would then hide no attribute.
+    """
     selects, returns = _values(needs, "dynamodb:select"), _values(needs, "dynamodb:returnvalues")
     returns_everything = any(value.startswith("ALL_") for value in selects | returns)
     if returns_everything or not all(need.context.get("dynamodb:attributes") for need in needs):

@@ -1,4 +1,4 @@
-"""The needs of one caller, collected for `trizone policy record`."""
+"""The permissions (needs) that one caller's requests required, collected for `trizone policy record`."""
 
 from __future__ import annotations
 

@@ -26,7 +26,7 @@ _HTTP2_PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes.fromhex("0000000400
 
 @dataclass(frozen=True, slots=True)
 class Certificates:
-    """The same files, loaded for gRPC and for `probe`."""
+    """The client's certificate files, loaded twice: as gRPC credentials, and as an SSL context for `probe`."""
 
     channel: grpc.ChannelCredentials
     context: ssl.SSLContext

@@ -167,7 +167,10 @@ class CacheNode:
         writing.uncached = list(reply.uncached) if reply.is_confirmed else await self.invalidate(list(written))
 
     async def invalidate(self, keys: Sequence[bytes]) -> list[bytes]:
-        """Remove written keys from all caches, and return the keys that the caller should refill. Raises a 500."""
+        """Remove written keys from all caches, and return the keys that the caller should read into the cache again.
+
+        Raises InternalServerError if no leader confirms the removal in time.
+        """
         deadline_s = self._now_s() + WRITE_WAIT_S
         while ticket := await self._begin_write(keys, deadline_s):
             end = ticket.ending()

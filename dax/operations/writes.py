@@ -141,7 +141,11 @@ class Writes:
 
     @asynccontextmanager
     async def _writing(self, changes: Sequence[_Change]) -> AsyncIterator[Writing]:
-        """Wrap `CacheNode.writing`. Afterwards, invalidate keys in recreated tables and refill uncached keys."""
+        """Run a write inside `CacheNode.writing`, and then update the caches.
+
+        If a table was recreated meanwhile, invalidate the written keys in the new table too. Then read the written
+        items that the write left uncached back into the cache.
+        """
         try:
             async with self._node.writing([key.cache_key for key, _ in changes]) as writing:
                 yield writing

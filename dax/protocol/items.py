@@ -51,7 +51,7 @@ def decode_item(item_bytes: bytes, names: Sequence[str]) -> Item:
 
 
 def decode_client_item(item_bytes: bytes, lists: Mapping[int, Sequence[str]], decoder: Decoder) -> Item:
-    """The attributes of an item in a request. Raises ProtocolError, or ValidationException for the wrong list."""
+    """Decode an item in a request. Raises ProtocolError, or ValidationException if its attribute list is unknown."""
     list_id = list_id_of(item_bytes)
     names = () if list_id == EMPTY_LIST_ID else lists.get(list_id)
     if names is None:

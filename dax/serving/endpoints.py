@@ -1,7 +1,7 @@
 """The reply to `endpoints`: the cache nodes that clients should use, by IP address.
 
-Invariant: there is always exactly one entry with the role of leader. Clients send nothing without one, and every node
-accepts writes.
+Invariant: exactly one entry always has the role of leader, because clients send nothing without a leader. Any node can
+be given that role, because every node accepts writes.
 """
 
 from __future__ import annotations

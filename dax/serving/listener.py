@@ -1,7 +1,7 @@
 """The client port of a cache node: wiring, start and stop. Owned by server.dax_process.
 
-Invariant: a stopping node first leaves the `endpoints` of the remaining nodes, so that clients close their connections
-to it themselves. The JavaScript clients hang on a pooled connection that the server has closed.
+Invariant: before a node closes this port, the other nodes drop it from their `endpoints` replies, so that clients close
+their connections to it themselves. The JavaScript clients hang on a pooled connection that the server has closed.
 """
 
 from __future__ import annotations

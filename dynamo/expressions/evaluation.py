@@ -226,7 +226,9 @@ def _compile_in(node: In, parameter: str) -> Test:
 
 
 def _legacy_in(subject: Lookup, listed: Lookup) -> Test:
-    """Compile the IN of a legacy parameter. The candidates are scalars of one type, so the set holds their strings."""
+    """Compile the IN of a legacy parameter. All candidates are scalars of one type, so a set of strings can hold
+    them.
+    """
     cache_key = object()
 
     def found(item: Item, bindings: Bindings) -> bool:

@@ -36,7 +36,7 @@ class ForkedProcess:
         self._channel.close()
 
     def release(self) -> None:
-        """Let the child run its command. If the caller exits before this call, so does the child."""
+        """Let the child run its command. If this process exits without calling `release`, the child exits too."""
         # The child may have been killed already.
         with contextlib.suppress(ConnectionError):
             self._channel.sendall(self._request)

@@ -1,7 +1,7 @@
 """Applies `--dax` and `--no-dax` to a cluster's settings.
 
-Invariants: a data directory keeps `--dax` until `--no-dax`, and the cache nodes do not change while a process runs,
-because routers and cache nodes read the list only when they start.
+Invariants: `--dax` stays in effect for a data directory until `--no-dax` is given. The list of cache nodes does not
+change while any process runs, because routers and cache nodes read the list only when they start.
 """
 
 from __future__ import annotations

@@ -25,7 +25,10 @@ def json_work(encoded: bytes) -> int:
 
 
 def expression_work(expressions: bytes) -> tuple[int, int]:
-    """Return the estimated work of `Operation.expressions` without an item, and their number of passes over an item."""
+    """Estimate the work of evaluating `Operation.expressions`.
+
+    Returns the work that is independent of the item, and the number of passes that the expressions make over the item.
+    """
     # The router puts the expression texts first. There are at most two, unless translated from legacy parameters.
     texts = expressions[: 2 * EXPRESSION_BYTES_MAX].partition(b'"names":')[0].partition(b'"values":')[0]
     passes = 1 + (texts.count(b"(") + texts.count(b",")) // _TERMS_PER_PASS

@@ -57,7 +57,7 @@ class _Deferred:
 
 
 class DeferringRecords(StreamRecords):
-    """A stream that defers its newest rows. Stored rows have an INDEXED_ROW_HEAD, and precede all deferred rows."""
+    """A stream that keeps its newest rows only in memory. Older rows are stored, each with an INDEXED_ROW_HEAD."""
 
     def __init__(self, store: Store, prefix: bytes, stream_id: int, stored: data_pb2.StreamShards) -> None:
         super().__init__(store, prefix, stream_id, stored)

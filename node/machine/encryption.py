@@ -45,7 +45,10 @@ class EncryptionMarks:
         return _OWN_RECORDS_ID in self.tables
 
     def start(self) -> None:
-        """Mark the partition's own records. This mark is permanent, so that every later snapshot enables encryption."""
+        """Mark the partition's own records as encrypted.
+
+        This mark is never removed, so a replica that installs any later snapshot enables encryption too.
+        """
         self.mark_values(_OWN_RECORDS_ID)
 
     def mark_table(self, command: log_pb2.EncryptTable) -> None:

@@ -147,7 +147,9 @@ class RouterSession:
             self._touch()
 
     def respond_to_read(self, rows: Rows, operation: data_pb2.Operation, item: bytes | None) -> None:
-        """Queue a read's response. If the router has a backlog, a large item is deferred and reread from `rows`."""
+        """Queue a read's response. If the router has a backlog, hold a large read back, and reread it from `rows`
+        later.
+        """
         if item is None or len(item) < LARGE_BYTES_MIN or (self._has_room and not self._held):
             self.respond(operation.id, OK, item or b"")
         else:

@@ -47,7 +47,7 @@ def find_gap(folder: Path) -> str:
 
 
 def find_lost_families(folder: Path, unlisted: set[str]) -> str:
-    """Describe the loss if a store with data lacks the column families `unlisted` in its manifest, else return ""."""
+    """Describe the damage if the store's manifest lacks column families (`unlisted`) and the store has data, or ""."""
     # A crash while the store is being created also leaves families unlisted, but such a store has no data.
     files = (file for pattern in ("[0-9]*.log", "[0-9]*.sst") for file in folder.glob(pattern))
     if not unlisted or not any(file.stat().st_size for file in files):

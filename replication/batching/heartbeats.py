@@ -1,12 +1,12 @@
 """Combines the heartbeats of a node's quiet groups into one message per follower, and likewise the responses.
 
 A group is quiet when its followers have the whole log and all of it is committed. Separate heartbeats would cost each
-group a message, a turn and two responses per follower, ten times a second. Instead, the node sends one round for all
-quiet groups. Its responses to other nodes' rounds go out with its own next round.
+group a message, a turn and two responses per follower, ten times a second. Instead, the node sends one round of
+heartbeats for all quiet groups. The node's responses to other nodes' rounds go out with its own next round.
 
-Invariants: a shared heartbeat is equivalent to an empty APPEND at the end of a fully committed log. If it carries
-anything new for a follower, it is handled as that append. While the node is quiescent, its groups are not updated at
-all: `wake` passes them the latest heartbeats before any other event reaches them.
+Invariants: a shared heartbeat is equivalent to an empty APPEND at the end of a fully committed log. A heartbeat that
+tells a follower anything new is handled as that APPEND. While the node is quiescent (all its groups are idle), the
+groups are not updated at all: `wake` passes them the latest heartbeats before any other event reaches them.
 """
 
 from __future__ import annotations

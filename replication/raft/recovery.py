@@ -64,11 +64,11 @@ class Recovery:
 
     # ------------------------------------------------------------------ the log survey
     def end_survey(self) -> None:
-        """End the survey before the next pre-vote, and switch to the catalog's voters if this log ends before a move.
+        """End the log survey before the next pre-vote. Switch to the catalog's voters if this log lacks a replica move.
 
-        The newest data may exist only on the voters from after the move. An intact replica switches too, because the
-        damaged logs may end even earlier. The catalog's voters never count in an ordinary election, because the catalog
-        may contain a move that the group has lost.
+        The newest data may exist only on the voters that the group had after the move. An intact replica switches too,
+        because the damaged replicas' logs may end even earlier than its own. The catalog's voters never count in an
+        ordinary election, because the catalog may contain a move that the group has lost.
         """
         self._complete_surveys = self._complete_surveys + 1 if self._is_survey_complete() else 0
         self._reports = {}

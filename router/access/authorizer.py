@@ -237,7 +237,7 @@ class Authorizer:
         return _key_usage(caller, None).clock
 
     def allows(self, caller: Caller, need: Need, region: str) -> bool:
-        """Whether the caller has an optional permission. The need is not recorded."""
+        """Whether the caller has a permission that the request can do without. `trizone policy record` omits it."""
         return (
             not caller.is_checked
             or self._evaluate(caller, need, facts_of(self._copy, need.resource), region).is_allowed
@@ -281,9 +281,9 @@ class Authorizer:
         )
 
     def _decide_key(self, caller: Caller, action: str, arn: str, table_name: str) -> tuple[DynamoError | None, bool]:
-        """Record and evaluate a KMS action, with the same result type as `_decide`.
+        """Record and evaluate a KMS action. Returns the denial, if any, and whether the decision was conditional.
 
-        The endpoint policy does not apply, because the service calls KMS itself.
+        The endpoint policy does not apply, because DynamoDB calls KMS on the caller's behalf.
         """
         if self._is_managed_key(arn):
             return None, False

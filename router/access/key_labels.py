@@ -18,7 +18,7 @@ _MISSED_MAX: Final = 4096
 
 
 def labels_in(policies: Iterable[Policy | None], actions: Iterable[str] = TABLE_KEY_ACTIONS) -> set[str]:
-    """Return the KMS label condition keys that `policies` use in their statements for `actions`."""
+    """Return the condition keys on a KMS key's labels (tags, aliases and so on) that `policies` use for `actions`."""
     with_keys = [policy for policy in policies if policy is not None and policy.keys]
     statements = (one for action in actions for policy in with_keys for one in policy.statements_for(action))
     return {key for statement in statements for key in statement.keys if key.startswith(_LABELS)}

@@ -57,7 +57,8 @@ class Discovery:
     async def poll_nodes(self, is_connected: Callable[[], bool], found: Callable[[catalog_pb2.Catalog], None]) -> None:
         """Until cancelled, poll all known addresses while not `is_connected`, and pass their layouts to `found`.
 
-        Links cannot do this, because they accept only the node that they expect at an address.
+        The router's links to the nodes cannot do this, because a link accepts only the node that it expects at an
+        address.
         """
         interval_s = limits.DISCOVERY_INTERVAL_MS / 1000
         if not self._sources.seeds:

@@ -90,8 +90,8 @@ class RoutingState:
     def node_up(self, node_id: str, now_s: float, hybrid_time: int) -> None:
         """Register a node's newly opened stream. All the node's future timestamps are later than `hybrid_time`.
 
-        The time is needed now because parked writes are sent immediately. A write sent without it could not be retried
-        on a partition that has evicted any request id.
+        `hybrid_time` is needed now, because the writes that wait for this node are sent immediately. A write that is
+        sent before the node's time is known could not be retried on a partition that has evicted any request id.
         """
         self._outstanding.setdefault(node_id, {})
         self.node_responded(node_id, now_s, hybrid_time)

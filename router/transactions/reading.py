@@ -184,7 +184,7 @@ class _ReadTransaction:
     def _try_again(self) -> None:
         """Retry with backoff after conflicts, which usually clear within milliseconds. Cancel on any other error.
 
-        A split ends the watches on the items that it moves, which looks like a conflict.
+        A split also looks like a conflict, because the leader stops watching the moved items for changes.
         """
         self._conflicts += 1
         is_conflict = all(

@@ -12,7 +12,7 @@ from topology.catalog.tables import TableInfo
 
 
 def source_table(table: TableInfo, now_ms: int) -> Json:
-    """Return the value of `Manifest.table`: the table's description without the members of global tables."""
+    """Return the value of `Manifest.table`: the table's description without the fields about its other regions."""
     of_regions = describe_regions(table)
     kept = {name: value for name, value in describe(table, now_ms).items() if name not in of_regions}
     return kept | {"TimeToLiveDescription": time_to_live_of(table)}

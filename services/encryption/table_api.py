@@ -1,4 +1,4 @@
-"""Handles CreateTable and UpdateTable calls that need the root key or a KMS, which the core operations hand over."""
+"""Handles the CreateTable and UpdateTable calls that the router passes on because they need the root key or a KMS."""
 
 from __future__ import annotations
 

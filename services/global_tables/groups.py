@@ -93,7 +93,10 @@ async def change_same_table(cluster: Cluster, table: TableInfo, plan: ChangePlan
 
 
 async def edit_group(cluster: Cluster, table: TableInfo, edit: Edit) -> None:
-    """Apply an idempotent edit and its consequences to the table's group. Does nothing once the member is gone."""
+    """Apply an idempotent edit to the global table's membership, with the state changes that follow from the edit.
+
+    Does nothing once the local member is gone.
+    """
     for _ in range(limits.TABLE_CHANGE_ATTEMPTS_MAX):
         command = next_membership(table, edit)
         if command is None:

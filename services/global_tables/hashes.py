@@ -22,7 +22,7 @@ def public_key(schema: KeySchema, own: bytes) -> bytes:
 
 
 def own_key(schema: KeySchema, public: bytes) -> bytes:
-    """Convert an item key from the public hash to the table's. The empty key (the start of the table) stays empty."""
+    """Replace the public hash in an item key with the table's keyed hash. The empty key (table start) stays empty."""
     return schema.rehashed(public) if schema.hash_key and public else public
 
 

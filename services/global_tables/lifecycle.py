@@ -153,9 +153,10 @@ class Membership:
         return is_cut_off
 
     async def _end_through(self, table: TableInfo, heir: pb.Member) -> None:
-        """Have `heir`, an ACTIVE peer that holds all writes, record this member's departure first.
+        """Have the peer `heir` record that this member is gone, before this member records it.
 
-        `heir` must then copy the writes to the ACTIVE peers that lack them, even if it is about to leave too.
+        `heir` is ACTIVE and holds all of this member's writes. It must then copy the writes to the ACTIVE peers that
+        lack them, even if it is about to leave too.
         """
         ended = group_of(table)
         own_member(ended).state = pb.MEMBER_GONE
@@ -190,7 +191,10 @@ def _leaving_ids(group: pb.GlobalTable) -> set[int]:
 
 
 def _must_seal(group: pb.GlobalTable) -> bool:
-    """Whether this member must seal its writes: it is leaving or, in a strong table, it is the only one staying."""
+    """Whether this member must stop (seal) its replicated writes.
+
+    In a strongly consistent table, the last member that stays must seal. In any other table, a leaving member must.
+    """
     own = own_member(group)
     if not group.is_strong:
         return own.state == pb.MEMBER_LEAVING

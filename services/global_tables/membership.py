@@ -37,8 +37,9 @@ def merge_member(group: pb.GlobalTable, received: pb.Member) -> None:
 def lost_leaver_updates(group: pb.GlobalTable, lost_ids: Set[int], *, is_unreached: bool) -> list[pb.Member]:
     """Return the updates that mark the leaving peers in `lost_ids` as unreachable, or as gone.
 
-    `lost_by` records only that a member once failed to reach the leaving peer, and the link may have healed since. So a
-    peer is marked as gone only if `is_unreached`: no remaining member had contact with it during the whole wait.
+    A peer's `lost_by` lists the members that once failed to reach it, but their links may have healed since. A peer is
+    therefore marked as gone only with `is_unreached`, which means that no remaining member had contact with the leaving
+    peers during the whole waiting period.
     """
     # Unreachable ACTIVE peers must agree too, because this member may be the one that is cut off.
     heirs = {one.id for one in heirs_of(group)}
@@ -104,7 +105,7 @@ def _chain(group: pb.GlobalTable, first: pb.Member, next_id: Callable[[pb.Member
 
 
 def group_of(table: TableInfo) -> pb.GlobalTable:
-    """Return a copy of the table's group, with the local member's state advanced to match the table's state."""
+    """Return a copy of the table's GlobalTable message, with the local member's state advanced to match the table's."""
     assert table.global_table is not None
     group = deepcopy(table.global_table)
     own = own_member(group)
@@ -116,7 +117,7 @@ def group_of(table: TableInfo) -> pb.GlobalTable:
 
 
 def next_membership(table: TableInfo, edit: Edit) -> pb.SetMembership | None:
-    """Return the catalog command for an edit and its consequences, or None if nothing changes."""
+    """Return the catalog command that applies `edit` and the resulting state changes, or None if nothing changes."""
     group = group_of(table)
     sourced = {one.id for one in others_of(group) if one.source_id == group.own_id}
     edit(group)

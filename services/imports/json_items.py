@@ -81,7 +81,7 @@ def read_objects(
 
 
 def _take_object(text: Text, decoder: json.JSONDecoder, begun: str = "") -> Entry | InputFault:
-    """Consume one JSON object. If its start was already consumed, `begun` is the text to use for that start."""
+    """Consume one JSON object. If the caller has consumed the object's start, `begun` is parsed in place of it."""
     for window, is_all in text.windows():
         safe_end = len(window) + 1 if is_all else len(window) - _AHEAD_CHARACTERS
         try:

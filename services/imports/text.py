@@ -57,7 +57,7 @@ class NoRecordEnd(Exception):
 
 
 class Encoding(NamedTuple):
-    """The encoding that the user specified for non-Unicode files, if any, and the option or setting that sets it."""
+    """The user's encoding for non-Unicode files (`name`, or ""), and the flag or setting that selects it (`option`)."""
 
     name: str = ""
     option: str = "s3.import_encoding"

@@ -170,7 +170,10 @@ class _Process:
 
 
 class ProcessLimit:
-    """Bounds the function processes of a worker. At the limit, the longest idle one is stopped, or the call waits."""
+    """Limits the number of function processes of a worker.
+
+    At the limit, the process that has been idle longest is stopped. If no process is idle, the invocation waits.
+    """
 
     def __init__(self, processes_max: int) -> None:
         # The time at which each idle process became idle, oldest first.

@@ -105,7 +105,10 @@ class ShardWindow:
             self._state = await self._windows.states.read(self._window.state_name)
 
     def is_over(self, delivered_until_ms: float) -> bool:
-        """Whether the final call comes next, given that all records before `delivered_until_ms` are finished."""
+        """Whether the window has ended, so that its final invocation of the function comes next.
+
+        All records before `delivered_until_ms` must have been processed.
+        """
         window = self._window
         if window is None:
             return False

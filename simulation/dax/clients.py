@@ -1,4 +1,4 @@
-"""The clients of a DAX run. Requests start and end inside the cache nodes, which allows the strictest checks."""
+"""The clients of a DAX run. They call the cache nodes without a network, which allows the strictest checks."""
 
 from __future__ import annotations
 

@@ -1,9 +1,9 @@
 """Checks that no disk and no archive object contains plaintext of a table that is reported as encrypted.
 
 A row is attributed to a table by its key. Logs, outboxes, stream records, the catalog and the archive mix tables, so
-they are checked only while every table that the cluster ever had is encrypted. A log entry from before the cluster had
-a root key may remain until the first purge, because its request created no table. The checks share no code with the
-encryption.
+they are checked only while every table that the cluster ever had is encrypted. One exception lasts until the first
+purge: a log entry written before the cluster had a root key may hold plaintext, because the request in that entry
+created no table. The checks share no code with the encryption.
 """
 
 from __future__ import annotations

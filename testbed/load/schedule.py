@@ -47,7 +47,7 @@ class ClosedLoop:
         return now_s if self._begins_s <= now_s < self._ends_s else None
 
     def next_s(self) -> float:
-        """Return the start of the run, which is the only time that a client waits for."""
+        """Return the start of the run. After the start, an operation is always due, so a client never waits again."""
         return self._begins_s
 
     def is_over(self, now_s: float) -> bool:

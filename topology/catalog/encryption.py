@@ -80,7 +80,7 @@ def can_reindex(table: pb.Table) -> bool:
 
 
 def can_finish(table: pb.Table) -> bool:
-    """Whether a table in the state PURGING becomes ENCRYPTED once the nodes have purged it."""
+    """Whether the archive is free of the table's plaintext, which is required to go from PURGING to ENCRYPTED."""
     return not table.has_plaintext_archive
 
 

@@ -159,7 +159,9 @@ def _newcomers(partition: pb.Partition) -> list[str]:
 
 
 def _redirected_move(plan: _Plan, failed_receivers: Mapping[int, Set[str]]) -> list[pb.CatalogCommand]:
-    """Redirect a stalled move off a non-serving node to another destination, if one is free."""
+    """Give a stalled move another destination node, if the move is from a non-serving node and a destination is
+    free.
+    """
     for partition_id, tried in failed_receivers.items():
         partition, target = plan.partitions[partition_id], plan.replicas[partition_id]
         sources = [plan.nodes[node_id] for node_id in partition.replicas if node_id not in target]

@@ -207,7 +207,10 @@ class PipeServer:
         self._undecided.pop(reader, None)
 
     def _evict_one(self) -> bool:
-        """Close the oldest undecided or unauthenticated connection, whichever kind has more. Returns False if none."""
+        """Close one connection that has not authenticated yet. Returns False if there is none.
+
+        The oldest connection of the larger group is closed: those whose protocol is still unknown, or the others.
+        """
         if self._is_authentic is not None and len(self._undecided) > len(self._unauthenticated.connections):
             self._evict_undecided()
             return True

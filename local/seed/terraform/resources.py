@@ -73,7 +73,10 @@ def read_terraform(files: Sequence[SeedFile], inputs: Inputs, tables_max: int) -
 
 
 def _called_by(directory: Directory) -> Iterator[str]:
-    """Yield the absolute paths of the local modules that `directory` calls, except enclosing ones (as examples do)."""
+    """Yield the absolute paths of the local modules that `directory` calls.
+
+    A module that contains `directory` is left out, as when a module's own example calls it.
+    """
     for block in directory.blocks:
         path = local_source(directory, block) if block.words[0] == "module" else None
         if path and not Path(os.path.abspath(directory.path)).is_relative_to(os.path.abspath(path)):

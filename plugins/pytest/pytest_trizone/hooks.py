@@ -163,7 +163,7 @@ def _definitions(item: Any, name: str) -> list[Any]:
 
 
 def _has_wide_override(request: Any) -> bool:
-    """Whether the project overrides trizone_cluster with a wide fixture, and the requester is another fixture."""
+    """Whether another fixture requests trizone_cluster, and the project overrides it with a scope above function."""
     definitions = request._arg2fixturedefs.get(FIXTURE, ())
     return request.fixturename != FIXTURE and any(one.scope != "function" for one in definitions)
 

@@ -15,7 +15,9 @@ class SeedReports:
         self._shown: set[str] = set()
 
     def check(self, response: Mapping[str, Any], *, is_own_seed: bool) -> None:
-        """Show each warning once. Raises InvalidUsage if the seed uses a variable that is set only in this process."""
+        """Show each seed warning once. Raises InvalidUsage if the seed needs a variable set here but not for the
+        cluster.
+        """
         __tracebackhide__ = True
         for text in response.get("warnings", ()):
             if text not in self._shown:

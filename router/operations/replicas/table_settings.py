@@ -105,7 +105,7 @@ def scaling_values(table: TableInfo, group: pb.GlobalTable) -> dict[Key, Any]:
 
 
 def with_shared_change(table: TableInfo, group: pb.GlobalTable, change: pb.ChangeTable, now_ms: int) -> pb.GlobalTable:
-    """Return a copy of `group` with the settings that a client's change modifies. Raises LimitExceededException."""
+    """Return a copy of `group` that records the settings modified by `change`. Raises LimitExceededException."""
     before = values_of(table)
     after = _values(orjson.loads(change.settings_json) if change.settings_json else table.settings)
     changed = {one.index_id: orjson.loads(one.settings_json) for one in change.index_settings}

@@ -201,7 +201,10 @@ class Proposer:
         return any(is_own or one.submission.failed_ballot >= ballot for one in self._waiting)
 
     async def _take_over(self) -> bool:
-        """Win a ballot and load the receipts. Returns False if the senders must try another region's proposer first."""
+        """Become the proposer: win a ballot, and load the request ids of recent entries (the receipts).
+
+        Returns False if the senders of the waiting writes must try another region's proposer first.
+        """
         site, quorum = self._site, self._quorum
         if not self._may_take_over():
             return False
