@@ -202,7 +202,7 @@ class IndexRecords:
         return sequence
 
     def step_backfill(self, prefix: bytes, step: log_pb2.BackfillStep, last_sequence: int) -> None:
-        """Advance a backfill to the step's cursor. `last_sequence` numbers the step's last change in the outbox."""
+        """Advance a backfill to the step's cursor. `last_sequence` is the log entry's latest outbox sequence."""
         backfill = self.backfills.get(step.index_id)
         if backfill is None or backfill.done:
             return
