@@ -54,7 +54,7 @@ def constraint_error(member: str, fault: str) -> DynamoError:
 
 
 def read_tags(form: Mapping[str, str]) -> RequestedTags:
-    """Parse the tags in the request's form fields, from which empty fields are omitted. Raises DynamoError."""
+    """Parse the session tags in an STS request. `form` has only the request's non-empty fields. Raises DynamoError."""
     for name in form:
         is_known = _TAG_FIELD.fullmatch(name) or _TRANSITIVE_FIELD.fullmatch(name)
         if not is_known and name.partition(".")[0] in ("Tags", "TransitiveTagKeys"):

@@ -87,12 +87,13 @@ def _statistics(operations: Iterable[Operation]) -> _Statistics:
 def gaps(
     operations: Iterable[Operation], faults: Sequence[FaultSpan], led_by_victims: Mapping[int, frozenset[int]]
 ) -> list[Gap]:
-    """Return the longest gap during each fault and its aftermath, for every kind of request and partition.
+    """Return the longest gap between successful probes, for each fault, kind of request and partition.
 
-    `led_by_victims` maps a fault's index to the partitions that its victims led when it began. Only probes count,
-    because the other clients wait for their responses. A partition in which no probe succeeded still gets a row, so
-    that it does not look unprobed. A split may separate a partition's keys, so each key is measured and the longest gap
-    counts.
+    A fault's time includes its aftermath. Only probes count, because the other clients stop sending while they wait for
+    a response. A partition in which no probe succeeded still gets a row, so that it does not look unprobed. Each key is
+    measured separately and the longest gap counts, because a split may separate a partition's keys.
+
+    `led_by_victims` maps a fault's index to the partitions that the fault's victims led when the fault began.
     """
     successes: dict[tuple[str, int], dict[str, list[float]]] = defaultdict(dict)
     for operation in operations:

@@ -75,8 +75,8 @@ class RollingUpgrade:
     def run(self) -> None:
         """Restart the nodes, then the routers, then the cache nodes.
 
-        Nodes go first, because old routers can talk to new nodes until the upgrade is finished. Raises CommandError,
-        leaving all processes running, if a replica is missing or does not catch up.
+        Nodes go first, which is safe because new nodes accept old routers until the upgrade is finished. Raises
+        CommandError, leaving all processes running, if a replica is missing or does not catch up.
         """
         running = self._cluster.running()
         nodes = [name for name in self._cluster.node_names if name in running or name not in self._lost]

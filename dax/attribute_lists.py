@@ -46,7 +46,10 @@ class ListStore(Protocol):
     """The lists of the whole cluster. Every method raises DynamoError if the database does not respond."""
 
     async def get(self, list_id: int, *, is_strong: bool) -> Names | None:
-        """Return a list, which is then known to be durable, or None. None is conclusive only with `is_strong`."""
+        """Return the attribute list with this id, or None if it is not found. A list that is found is durable.
+
+        None proves that the list does not exist only if `is_strong` is set.
+        """
         ...
 
     async def add(self, list_id: int, names: Names) -> bool:

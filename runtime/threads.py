@@ -24,9 +24,10 @@ class RunBlocking(Protocol):
 
 
 async def run_within(offload: RunBlocking, timeout_s: float, work: Callable[..., T], /, *arguments: Any) -> T:
-    """Run `work` with a timeout that starts when it has a thread.
+    """Run `work` in a thread. Raises TimeoutError if it runs for longer than `timeout_s`.
 
-    Raises TimeoutError, also if no thread becomes free in time. In that case the work never starts.
+    The wait for a free thread has its own, longer timeout. If that expires, TimeoutError is raised and `work` never
+    runs.
     """
     now_s, wait_s = asyncio.get_running_loop().time, WAIT_TIMEOUTS_MAX * timeout_s
     deadline_s, reason = now_s() + wait_s, f"was still busy with earlier calls after {wait_s:g} s"

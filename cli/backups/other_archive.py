@@ -103,7 +103,9 @@ class OtherArchive:
         note(f"warning: {reason}")
 
     def find(self, given: str) -> Json:
-        """Return the only backup with this name, id or ARN, using the ARN that it will have in this cluster."""
+        """Return the one backup with this name, id or ARN. Its `arn` is changed to the one it will have in this
+        cluster.
+        """
         if self._key_problem and not any(given in (one["name"], one["arn"], id_of(one)) for one in self.backups):
             raise CommandError(self._key_problem, hint=_ROOT_KEY_HINT)
         backup = find_backup(self.backups, given, "`backup list` with the same --from lists the available backups")

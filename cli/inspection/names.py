@@ -18,7 +18,7 @@ _CAPACITY_HISTORY: Final = SYSTEM_REGION, CAPACITY_TABLE
 
 
 def hidden_index_name(index: catalog_pb2.Index) -> str:
-    """Return a label for an unnamed index. Encrypting a table replaces its global indexes with unnamed copies."""
+    """Return a label for an index without a name, such as the copy of a global index that encryption builds."""
     if index.kind == catalog_pb2.INDEX_COLLECTION_SIZES:
         return "(item collection sizes)"
     return f"(hidden index {index.index_id})"

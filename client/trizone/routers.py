@@ -55,7 +55,7 @@ class Routers:
         return [connection for connection in self._open if connection.is_open]
 
     def choose(self, avoid: object = None) -> Connection | None:
-        """Return the nearest responsive router. Falls back to `avoid` or a silent router if there is none. Hot path."""
+        """Return the nearest responsive router other than `avoid`, or else any connected router, or None. Hot path."""
         fallback = None
         for connection in self._open:
             if connection.is_open:

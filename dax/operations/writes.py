@@ -1,7 +1,7 @@
-"""The writes: to the table first, then through to the item cache of every node.
+"""DAX's write operations, which write to the table first and then to the item cache of every node.
 
-Invariants: a request is validated and authorized before it invalidates anything. Inside `CacheNode.writing`, an error
-other than a 500 is raised only if the table is unchanged.
+Invariants: a request is validated and authorized before it invalidates anything. Inside a `CacheNode.writing` block, an
+error must have status 500 if the table may have changed. Any other error means that it is unchanged.
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ TIMEOUT_S = 4.0
 
 
 def ready_file(link: str) -> str:
-    """Return the path of the file that lists the routers once they are open. `link` points to the data directory."""
+    """Return the path of the file that lists the routers once they serve. `link` is a symlink to the data directory."""
     return f"{link}.ready"
 
 

@@ -96,8 +96,8 @@ def scan_range(
 ) -> KeyRange:
     """Return the range that a Scan reads across all partitions: its segment of the ring, after any start key.
 
-    Raises ValidationException. `select` is validated here because DynamoDB rejects an unsupported ALL_ATTRIBUTES
-    between two of its start key checks.
+    Raises ValidationException. `select` is validated here to match DynamoDB's order of errors: the start key's names
+    and types come first, then an unsupported ALL_ATTRIBUTES, then the other checks of the start key.
     """
     if start_key is not None:
         _check_names_and_types(layout, start_key)

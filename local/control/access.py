@@ -35,7 +35,10 @@ def control_variables(folder: ClusterFolder) -> dict[str, str]:
 
 
 class Login:
-    """The user and password of HTTP Basic authentication. Methods raise CommandError."""
+    """`is_owned` means that the cluster belongs to a single client, such as a test library.
+
+    The control API then reads local files at that client's request, so it always requires a password.
+    """
 
     def __init__(self, folder: ClusterFolder, *, is_owned: bool) -> None:
         """With `is_owned`, the cluster's only client can make it read local files, so a password is always required."""

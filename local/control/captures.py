@@ -36,7 +36,7 @@ class Captures:
         self._faults = frozenset[int]()
 
     def seed_with(self, seed: Seed | None, region: str, layers: Sequence[str | Layer]) -> Seed | None:
-        """Return `seed` with the layers applied. A layer may be given by its id while the result is cached."""
+        """Return `seed` with the layers applied. Ids may stand in for layers only while this same result is cached."""
         if not layers:
             return seed
         key = id(seed), region, *(one if isinstance(one, str) else id_of(one) for one in layers)

@@ -1,4 +1,4 @@
-"""Waits for the leaders of a cluster during `trizone up`. The supervisor supplies the poll and pause functions."""
+"""Waits during `trizone up` until the partitions have leaders. The supervisor passes in `Poll` and `Pause`."""
 
 from __future__ import annotations
 

@@ -118,7 +118,10 @@ class TableDaemon:
             self.changed()
 
     def router_advanced(self, before: int, version: int) -> None:
-        """Note that a router's catalog version rose from `before`, and wake up if a pending step may depend on it."""
+        """Note that a router's catalog version rose from `before` to `version`.
+
+        Wakes this daemon if it must fetch that catalog, or if a change of a table may be waiting for the router.
+        """
         # The catalog's replicas are notified of each commit at once. Other nodes get a new catalog by reporting.
         must_ask = version > self._host.catalog_version and CATALOG_PARTITION not in self._host.replicas
         is_awaited = before < self._notable[0] or any(
@@ -316,7 +319,9 @@ class TableDaemon:
         return self._book.served_version(self._clock.monotonic())
 
     def processes_behind(self, without: Collection[str]) -> list[str]:
-        """On the catalog's leader, describe each process that keeps the cluster from rising to this release's level."""
+        """Describe each process that keeps the cluster's level below this release's. Call it on the catalog's
+        leader.
+        """
         catalog = self._host.catalog
         alive = self._book.alive(self._clock.monotonic())
         return (

@@ -1,8 +1,10 @@
-"""A store that encrypts the rows that its replicas mark as encrypted (docs/decisions/0037).
+"""A wrapper around the node's real store that encrypts the rows that replicas have marked (docs/decisions/0037).
 
-It wraps the node's real store, and passes everything through until the first log entry or record that requires
-encryption. It does not rely on the catalog, because a node that was down may receive a table's entries and snapshots
-before its catalog lists the table. Invariant: an area's record is written in the same batch as the area's rows.
+It passes everything through unchanged until the first log entry or record that requires encryption. It does not rely on
+the catalog, because a node that was down may receive a table's entries and snapshots before its catalog lists the
+table.
+
+Invariant: the record of an encrypted area (node.encryption.areas) is written in the same batch as the area's rows.
 """
 
 from __future__ import annotations

@@ -1,8 +1,11 @@
 """Decides which replicas this node opens and deletes, according to its newest catalog. Pure.
 
-Invariants: a node with intact data opens a replica only if the catalog or an applied split places it here, so a delayed
-message cannot create an orphan. A replica is deleted only after its group has committed a membership that excludes it
-and is at least as recent as the replica's own. No other replica can then depend on it, even after losing entries.
+Invariants:
+- A node with intact data opens a replica only if the catalog or an applied split places the replica here. So a delayed
+  message cannot create an orphaned replica.
+- A replica is deleted only after its group has committed a membership without it. That membership must be at least as
+  recent as the last one in the replica's own log. No peer can then depend on the replica, even if the peer loses
+  entries.
 """
 
 from __future__ import annotations

@@ -59,9 +59,10 @@ class Routers:
             session.push_leader(replica.group.group_id, None, replica.group.term)
 
     def update_replicas(self, groups: Iterable[RaftReplica]) -> None:
-        """Tell each group whether it serves reads on this node, and set the configured artificial replica delay.
+        """Tell each replica on this node whether it serves reads, and set the configured artificial replica delay.
 
-        Routers normally read from their own AZ. A replica that gets a read from another AZ enables the flag itself.
+        Routers normally read from their own AZ, so replicas serve reads while a router of this AZ is connected. A
+        replica that gets a read from another AZ marks itself as serving reads.
         """
         settings = self._settings
         is_read = any(session.az == settings.az for session in self.sessions)

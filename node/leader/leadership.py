@@ -152,7 +152,10 @@ class Leadership:
         return True
 
     def is_settled(self, key: bytes) -> bool:
-        """Whether an item has neither a lock nor a write in flight. A just-committed transaction leaves such writes."""
+        """Whether an item has neither a lock nor a write in flight.
+
+        Testing the lock is not enough: a transaction that has just committed leaves writes in flight.
+        """
         return key not in self.pending.in_flight and not self._context.transactions.locks.has_holder(key)
 
     def is_watch_committed(self, read_id: bytes) -> bool:

@@ -1,7 +1,7 @@
 """The items that transactions have locked on a leader, and the items that multi-partition reads watch. Pure.
 
-Invariant: a key is guarded from the moment its vote or read is evaluated, before any commit. Without transactions there
-are no guards, and a write pays only for testing an empty dictionary.
+Invariant: a key is locked or watched as soon as the leader evaluates the vote or read, before any log entry commits.
+Without transactions, `Locks.guards` is empty, and a write pays only for testing an empty dictionary.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class Locks:
         self._watches: dict[bytes, tuple[int, list[bytes]]] = {}
 
     def announce_write(self, key: bytes) -> bool:
-        """Invalidate the watches on a key that is about to be written. Returns whether a transaction has locked it."""
+        """Invalidate the watches on a key that is about to be written. Returns whether the key is locked."""
         guard = self.guards.get(key)
         if guard is None:
             return False

@@ -192,7 +192,7 @@ def _effects_now(context: WriteContext, vote: OpenVote) -> list[Effects | None]:
 
 
 def _add_pending_items(context: WriteContext, proposal: Proposal, vote: OpenVote) -> None:
-    """Make the items that a vote writes the latest pending values."""
+    """Record the items that a committing transaction writes as in flight, so that later writes see the new values."""
     in_flight = context.pending.in_flight
     for place, item in enumerate(vote.items):
         proposal.keys.append(vote.keys[place])

@@ -103,7 +103,10 @@ class Transactions:
         return start_time_of(transaction_id) < self._state.transactions.forgotten_time
 
     def token_rejection(self, request: data_pb2.Transaction, hybrid_time: int) -> data_pb2.TransactionAnswer | None:
-        """Return a no vote if another transaction has used the idempotency token. None if unused or not kept here."""
+        """Return a vote of "no" if another transaction has used the request's idempotency token, and otherwise None.
+
+        Only the transaction's first partition stores the token, so the other partitions always return None.
+        """
         if not request.HasField("token") or request.partitions[0] != self._state.group_id:
             return None
         claim = request.token

@@ -66,7 +66,10 @@ class EncryptionMarks:
             self.mark_values(index.index_id)
 
     def mark_like_table(self, table_id: int, rows_id: int) -> None:
-        """Give the rows of `rows_id` a mark with the same key layout as the table's, if the table is marked."""
+        """If the table is marked as encrypted, mark the rows under `rows_id` too, with the table's key layout.
+
+        `rows_id` identifies a local index of the table, or the outbox under which a global table stores item versions.
+        """
         if table_id in self.tables:
             self._mark(rows_id, self._layouts[table_id], is_final=False)
 

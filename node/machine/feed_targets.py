@@ -1,7 +1,8 @@
-"""Tracks the splits of other partitions as logged here, to route this partition's index changes. Pure.
+"""Routes this partition's index changes to their targets, the partitions that hold the index entries. Pure.
 
-A change is addressed to, and stored under, the partition that owned its key before any split. Invariant: the waiting
-changes for one key are always in the same queue, regardless of the leader's catalog.
+This partition learns of a target's splits from its own log. A stored change is always addressed to the partition that
+owned its key before any split, and `owner` finds the current target. Invariant: the waiting changes for one key are
+always in the same queue, regardless of the leader's catalog.
 """
 
 from __future__ import annotations

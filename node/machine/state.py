@@ -181,7 +181,7 @@ class PartitionState:
             self._store.delete_range(_DATA, prefix + start, prefix + end)
 
     def _write_batch(self) -> None:
-        """Write the batch before the end of the turn."""
+        """Write the store's batch now, instead of at the end of the turn."""
         for state in self.sharing_batch():
             state.flush()
         self._store.write_batch()

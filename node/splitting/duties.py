@@ -53,10 +53,10 @@ def split_commands(
 
 
 def unconfirmed_child(host: NodeHost, parent_id: int) -> int:
-    """Return the id of a child that is not known to have committed an entry, or 0.
+    """Return the id of a partition split from `parent_id` that is not known to have committed an entry, or 0.
 
-    The parent's members must not change while such a child exists. A voter that has not applied the split would
-    otherwise delete the child's rows together with the parent.
+    The parent's members must not change while such a child exists. Otherwise a voter could be removed before it has
+    applied the split, and would delete the child's rows together with its replica of the parent.
     """
     parent, catalog = host.replicas[parent_id], host.catalog or catalog_pb2.Catalog()
     leader = parent.leadership.split if parent.leadership is not None else None

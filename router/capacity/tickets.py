@@ -63,7 +63,10 @@ class Ticket:
         self.is_undecidable = False
 
     def try_admit(self) -> bool:
-        """Admit a request without index writes from the local stock. If this returns False, call `claim`. Hot path."""
+        """Try to admit the request with capacity units that this process already holds. Hot path.
+
+        Returns False if they are not enough, or if the request writes to indexes. The caller must then call `claim`.
+        """
         account = self._account
         if self._indexes or account is None or not account.take(self._key_range, self.units):
             return False

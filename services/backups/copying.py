@@ -25,7 +25,9 @@ BUSY_SLOWDOWN: Final = 4
 
 
 class _GapInChanges(Exception):
-    """The copy has read data newer than the snapshots, but the changes in between were lost to a recording pause."""
+    """The copy is inconsistent: it has read items newer than the partitions' snapshots, and the changes since those
+    snapshots are incomplete because the recording was paused.
+    """
 
 
 async def copy_table(recording: Recording, shipper: Shipper) -> Base:

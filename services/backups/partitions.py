@@ -57,7 +57,11 @@ class Partitions:
         return max(state.applied_time for state in (await self.states()).values())
 
     async def mark(self, partition: int, mark: data_pb2.RecordingMark, later_than: int = 0) -> None:
-        """Log a mark in one partition. It affects only that partition's rows or time, so a new child can miss it."""
+        """Log `mark` in one partition.
+
+        Use this for a mark that concerns only that partition's rows or time. A child that has just split off may miss
+        it.
+        """
         cluster, item = self._cluster, mark.SerializeToString()
         send = partial(cluster.submit, data_pb2.RECORDING_MARK, partition, self._stream_id, item, issued_at=later_than)
         while True:

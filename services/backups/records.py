@@ -1,7 +1,9 @@
-"""Lists and finds backups: those in progress, and those that have a record for their manifest in the archive.
+"""Lists and finds backups. One in progress has a job. A finished one has a manifest in the archive, and a record in the
+jobs table.
 
-Invariants: a backup is CREATING as long as its job exists. A manifest without a record is adopted, which is how a new
-cluster finds an old cluster's backups. A deleted backup's record outlives its manifest, to prevent its adoption.
+Invariants: a backup is CREATING as long as its job exists. A manifest without a record is adopted, which means that a
+record is added for it. That is how a new cluster finds an old cluster's backups. When a backup is deleted, its record
+is removed after its manifest, so that the manifest is not adopted again.
 """
 
 from __future__ import annotations

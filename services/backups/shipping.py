@@ -149,9 +149,10 @@ class Shipper:
         await asyncio.gather(*[self._partitions.mark(partition, mark) for partition, mark in marks.items()])
 
     def _note_gaps(self, states: States) -> None:
-        """Record damage for rows that were trimmed but are missing from the chain.
+        """Record damage for rows that a partition has trimmed although the chain does not list them as archived.
 
-        This happens if the job's own partition was recovered from quorum loss using a lagging replica.
+        This happens if the partition that stores this job's progress lost its quorum and recovered from a lagging
+        replica.
         """
         chain = self._recording.chain
         for partition, state in states.items():

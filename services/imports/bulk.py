@@ -1,7 +1,8 @@
 """The job of StartBulkPutItems.
 
-Invariants: only the batch after the saved position can be written twice, and `in_doubt` is saved before that can
-happen. An operation ends only after its manifest is written, or else reports that the manifest is not available.
+Invariants: after a restart, only the batch that follows the saved position can be written a second time. The flag
+`in_doubt` is saved before any batch is written, so the restarted job knows of that risk. An operation ends only after
+its manifest is written, or else reports that the manifest is not available.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Keeps copies of the built-in KMS's secrets in the archive, so that a new cluster can restore backups.
 
 A copy is a JSON object with the key's ARN and its secret, wrapped by the root key. Rotating a KMS key does not change
-it. Functions that do I/O may raise StoreUnavailable, or DynamoError if the cluster does not respond.
+its copy. Functions that do I/O may raise StoreUnavailable, or DynamoError if the cluster does not respond.
 """
 
 from __future__ import annotations

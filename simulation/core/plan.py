@@ -65,7 +65,10 @@ def draw_core_knobs(rng: random.Random, splits: bool | None) -> Knobs:
 
 
 def _with_partial_loss(knobs: Knobs) -> Knobs:
-    """Lose one of five machines and at most one disk, so that some groups stop and the others must heal."""
+    """Return knobs for a run that loses one of five machines and at most one disk.
+
+    Some groups then lose their quorum and stop, while the other groups must heal.
+    """
     faults = (*(fault for fault in knobs.faults if fault not in _DISK_FAULTS), *[Fault.LOST_MACHINE] * 3)
     return replace(knobs, machines=5, partitions=3, may_lose=True, faults=faults, fault_interval_s=0.8)
 

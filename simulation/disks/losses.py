@@ -95,7 +95,7 @@ class LostDisks:
     def _needs_rebuild(self, machine: Machine) -> bool:
         """Whether the machine has yet to rebuild a replica that some group relies on.
 
-        A group that no node places on this machine may keep its rebuild mark forever, so it is ignored.
+        A replica is ignored if no node expects it on this machine, because it may stay marked as rebuilding forever.
         """
         marked = machine.rebuilding
         return bool(marked) and any(group_id in self._groups_expecting(machine.node_id) for group_id in marked)

@@ -1,7 +1,7 @@
-"""Passes frames from the socket directly to their handler, because a coroutine costs as much as the frame itself.
+"""Passes frames from the socket directly to their handler: waking a coroutine costs as much as handling a frame.
 
-Both ends of the long-lived streams use it. Invariant: other kinds of streams (grpcio, shaped or simulated) deliver the
-same frames in the same order through their coroutines.
+Both ends of the long-lived streams use this module. Invariant: other kinds of streams (grpcio, shaped or simulated) go
+through a coroutine instead, but deliver the same frames in the same order.
 """
 
 from __future__ import annotations

@@ -38,9 +38,10 @@ class Hooks:
             self._allow_wide_requests()
 
     def _allow_wide_requests(self) -> None:
-        """Let wide fixtures request the function-scoped trizone_cluster, by substituting a session-scoped fixture.
+        """Let fixtures with a scope wider than a function request trizone_cluster, which is function-scoped.
 
-        pytest has no hook for this. If the patched private method is missing, pytest reports a ScopeMismatch.
+        They get a session-scoped fixture in its place. pytest has no hook for this, so a private method is patched. If
+        pytest no longer has that method, it reports a ScopeMismatch.
         """
         look_up = pytest.FixtureRequest._get_active_fixturedef
 

@@ -54,7 +54,10 @@ class Run:
         return source == "application" or (source == "helper" and self.includes_helpers)
 
     def paging(self, request: Request) -> Paging:
-        """Guess from its source how the code that sent a read handles further pages. The log cannot show this."""
+        """Guess how the code that sent `request` handles further pages, by searching the source of that code.
+
+        The request log cannot show this.
+        """
         texts = [self.source_of(line) for line in self.origin(request).lines]
         if self.origin(request).is_paginated or any(map(_PAGINATOR.search, texts[:1])):
             return "delegates"

@@ -25,8 +25,8 @@ _SIGNS: Final = {
 def judge(run: Run, *, call_wrote: bool = False) -> Finding | None:
     """Evaluate a run with an injected fault. Returns None if the application handled it, or if nothing was injected.
 
-    The fault may have hit one request, or all requests of one shape. `call_wrote` is whether the affected call into the
-    application also wrote in the run without faults.
+    The fault may have hit one request, or all requests of one shape. `call_wrote` is whether, in the run without
+    faults, the application call that sent the affected request also sent a write.
     """
     if not run.injections:
         return None
