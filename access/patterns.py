@@ -94,7 +94,7 @@ def in_own_partition(arn: str) -> str:
 
 
 def no_keys(_key: str) -> tuple[str, ...]:
-    """The lookup for patterns without variables."""
+    """A lookup of condition keys that finds nothing, for matching patterns that have no policy variables."""
     return ()
 
 

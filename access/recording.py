@@ -12,7 +12,10 @@ _NEED_OVERHEAD_BYTES: Final = 400
 
 
 class Recording:
-    """A bounded set of needs. New needs lose their condition keys when it is nearly full, and are dropped when full."""
+    """The permissions that requests have needed, up to a size limit.
+
+    Near the limit, a new need is stored without its condition keys. At the limit, new needs are dropped.
+    """
 
     def __init__(self, bytes_max: int = BYTES_MAX) -> None:
         self.has_overflowed = False

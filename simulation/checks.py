@@ -182,7 +182,10 @@ class Checks:
 
     # ------------------------------------------------------------------ applying
     def watch(self, process: Process) -> None:
-        """Check each entry as a new process applies it. By the end of the turn, the entry may have been truncated."""
+        """Hook into a new process, so that each log entry is checked at the moment when the process applies it.
+
+        Checking at the end of the turn would be too late, because the entry may have been truncated by then.
+        """
         node_id, host = process.node_id, process.host
         self.hosts[node_id] = host
         self.majorities.synced(node_id, log_ends(host.replicas.groups))

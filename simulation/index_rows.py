@@ -46,7 +46,9 @@ def missing_entries(
 
 
 def pending_entries(states: Iterable[PartitionState], index_id: int) -> set[bytes]:
-    """Return the keys of the index entries that have a change in an outbox, queued after the backfill ended."""
+    """Return the keys of the index entries with a change that was queued after the backfill and is still in an
+    outbox.
+    """
     changes = [
         log_pb2.IndexChange.FromString(state.waiting_change(target, record.sequence))
         for state in states

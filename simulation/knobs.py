@@ -329,9 +329,10 @@ def _draw_streams(randomness: random.Random, pace: float) -> StreamSettings:
 
 
 def with_transactions(drawn: Knobs, randomness: random.Random) -> Knobs:
-    """Return `drawn` with only transaction workloads, the TORN fault and a fault phase that is a third as long.
+    """Return `drawn` with only transaction workloads, an added TORN fault, and a fault phase a third as long.
 
-    Most ordinary runs have no transactions, so this exposes about as many transactions to faults as an average run.
+    Most ordinary runs have no transactions, so even the shorter phase exposes about as many transactions to faults as
+    an average run does.
     """
     loads = randomness.choice(((Load.TRANSFERS,), (Load.TRANSACTIONS,), (Load.TRANSFERS, Load.TRANSACTIONS)))
     return replace(drawn, loads=loads, faults=(*drawn.faults, Fault.TORN), faults_end_s=drawn.faults_end_s / 3)

@@ -114,7 +114,10 @@ class VirtualLoop:
             events._set_running_loop(outer)
 
     def _run_ready(self) -> None:
-        """Run the ready callbacks. Register with asyncio only here, because most actions wake no coroutine."""
+        """Run the ready callbacks.
+
+        Only here is this loop made asyncio's running loop, because most simulation actions wake no coroutine.
+        """
         is_cached = _Current.is_cached
         outer_loop, outer = _Current.loop, None
         if not is_cached:

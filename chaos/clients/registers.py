@@ -144,7 +144,7 @@ class RegisterLoad:
         return self._longest_gap_s([moment for one in own for moment in list(one.acknowledged_at)], since_s)
 
     def longest_read_gap_s(self, partition: int, since_s: float) -> float:
-        """Return the partition's longest gap between successful reads, ignoring gaps over by `since_s`."""
+        """Return the partition's longest gap between successful reads, ignoring gaps that ended before `since_s`."""
         own = [register for register in self.registers if register.partition == partition]
         return self._longest_gap_s([moment for one in own for moment in list(one.read_at)], since_s)
 

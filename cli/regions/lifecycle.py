@@ -1,4 +1,7 @@
-"""`start`, `stop` and `kill` of a whole region, and of a process in one. Each region is a cluster in a subdirectory."""
+"""`trizone start`, `stop` and `kill` for a whole region or for one of its processes.
+
+Each region is a cluster in a subdirectory.
+"""
 
 from __future__ import annotations
 

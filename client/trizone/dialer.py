@@ -42,7 +42,7 @@ class NotRouter(Exception):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Security:
-    """A client's arguments for TLS and authentication. If `tls` is None, each router's port decides."""
+    """A client's arguments for TLS and authentication. If `tls` is None, TLS is detected for each router's port."""
 
     credentials: CredentialsSource | None = field(default=None, repr=False)
     tls: bool | None = None

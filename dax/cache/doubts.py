@@ -14,7 +14,10 @@ KEY_BYTES_MAX: Final = 16 * 1024 * 1024
 
 
 class Doubts:
-    """The keys in doubt. The leader adds a key when a write's outcome is unknown, and a replica when a write begins."""
+    """The keys that must not be cached for now, because a write to them may still reach the table.
+
+    The leader adds a key when a write's outcome is unknown. A replica adds a key as soon as a write begins.
+    """
 
     def __init__(self) -> None:
         self.all_until_s = 0.0

@@ -48,7 +48,7 @@ class Tickets:
         return Ticket(is_write, writes_begun, self._flushes)
 
     def close(self, ticket: Ticket) -> set[bytes]:
-        """Close a ticket, and return the keys that no other write and no flush overlapped."""
+        """Close a ticket. Return those of its keys that no other write and no flush touched while it was open."""
         clean = set()
         for key, writes_begun in ticket.writes_begun.items():
             state = self._keys[key]

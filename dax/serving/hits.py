@@ -38,9 +38,9 @@ _PLAIN_OPTIONS: Final = _plain_options()
 
 
 def _string_at(data: bytes, at: int) -> tuple[int, int]:
-    """Return the start and end of the content of the byte string at `at`.
+    """Return the start and end offsets of the content of the CBOR byte string at offset `at`.
 
-    Both are `len(data)` unless there is a complete byte string with more data after it.
+    Both are `len(data)` if there is no complete byte string at `at`, or if no data follows it.
     """
     start = end = size = len(data)
     if at + 2 < size:

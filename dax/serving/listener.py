@@ -47,7 +47,7 @@ _COUNT_LISTS_INTERVAL_S: Final = 5.0
 
 
 class DaxListener:
-    """The client port. It must be created on the running loop. The constructor raises CertificateProblem."""
+    """A cache node's client port. Create it on the running event loop. The constructor can raise CertificateProblem."""
 
     def __init__(
         self,
@@ -136,5 +136,8 @@ async def drain(server: DaxServer, state: NodeState, sockets: ListeningSockets, 
 
 
 def _has_staying_peers(state: NodeState) -> bool:
-    """Whether other nodes keep serving. Without a leader, the list is stale and the cluster is probably stopping."""
+    """Whether other cache nodes will keep serving after this one stops.
+
+    False without a leader, because `live_nodes` is then stale and the whole cluster is probably stopping.
+    """
     return bool(state.leader_id) and any(node_id != state.node_id for node_id in state.live_nodes)

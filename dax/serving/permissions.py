@@ -48,7 +48,7 @@ class Permissions:
         return self._role_caller() if uses_tables and self._settings.role else client
 
     def is_lasting(self, client: Caller) -> bool:
-        """Whether the client's permissions for DAX's methods change only with the access file."""
+        """Whether the client's permissions for DAX's methods stay the same until the access file changes."""
         return not self._authorizer.depends_on_clock(client)
 
     def _is_implied(self, client: Caller, method: Method, arn: str, region: str) -> bool:

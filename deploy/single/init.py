@@ -1,6 +1,7 @@
-"""The duties of process 1 in a container: pass on signals, and reap the processes whose parents have exited.
+"""The duties of process 1 in a container: forward signals, and reap orphaned processes.
 
-The supervisor cannot do this itself, because reaping every child would take the exit statuses that it waits for.
+The supervisor cannot be process 1 itself. Reaping every child would consume the exit statuses of the nodes and routers,
+which the supervisor needs.
 """
 
 from __future__ import annotations

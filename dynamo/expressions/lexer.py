@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 
 class TokenKind(enum.Enum):
-    """Keywords are lexed as identifiers, because each grammar has its own keywords."""
+    """The kinds of tokens. Keywords are lexed as identifiers, because each grammar has its own keywords."""
 
     IDENTIFIER = "identifier"
     NAME = "name"  # #placeholder of an attribute name

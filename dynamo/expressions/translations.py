@@ -41,7 +41,7 @@ _JOINED: Final[Mapping[str, type[And] | type[Or]]] = {"AND": And, "OR": Or}
 
 
 def is_translation(text: str) -> bool:
-    """Whether `text` is a translation. Do not use this on text that comes directly from a client."""
+    """Whether `text` is a translated legacy parameter. Do not call this on a client's text, which could imitate one."""
     return text[:1] == MARK
 
 

@@ -50,7 +50,7 @@ class Regions:
         return frozenset((min(region, other), max(region, other)) for other in known if other != region)
 
     def pause_only(self, links: frozenset[Link]) -> None:
-        """Pause these links and resume the others. A link to a lost region is changed by a later call."""
+        """Pause `links` and resume all other links. A link to a region that is down is skipped until a later call."""
         for link in sorted(links ^ self._paused):
             ends = [self._cluster_of(region) for region in link]
             if all(end.is_serving for end in ends):

@@ -29,7 +29,10 @@ class OutOfTime(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Sweep:
-    """One kind of fault on all requests of some shapes. Its text is the argument of `trizone run --replay`."""
+    """One kind of fault, injected into every request that has one of `shapes`.
+
+    `str(sweep)` is the token that `trizone run --replay` takes.
+    """
 
     kind: str
     shapes: tuple[str, ...]

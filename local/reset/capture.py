@@ -1,6 +1,6 @@
 """Reads the tables and items of running clusters through their HTTP APIs, for local.reset.layers. Blocking.
 
-Invariant: whatever a reset deletes and a seed cannot restore is listed in `Contents.others`.
+Invariant: `Contents.others` lists every resource that a reset would delete and a seed could not restore.
 """
 
 from __future__ import annotations

@@ -332,7 +332,9 @@ def _has_tables(file: SeedFile) -> bool:
 
 
 def _is_lazy(record: dict[str, Any]) -> bool:
-    """Whether only a part of the record is evaluated, so that the rest may be invalid."""
+    """Whether the record is a template or a Serverless service. These are only partly evaluated, so parts may be
+    invalid.
+    """
     return is_template(record) or is_service(record)
 
 

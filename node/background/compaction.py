@@ -31,7 +31,10 @@ def is_worth_compacting(*, largest_bytes: int, live_bytes: int, written_bytes: i
 
 
 class Reclaimer:
-    """Compacts the whole store while jobs have to wait for space, so that deleting a table lets them continue."""
+    """Compacts the whole store while disk space is short.
+
+    This frees the space of deleted tables, so that background jobs that are waiting for space can continue.
+    """
 
     def __init__(self, store: RocksStore, compactor: Compactor, space: DiskSpace) -> None:
         self._store = store

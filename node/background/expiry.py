@@ -50,7 +50,7 @@ class ExpiringTable(NamedTuple):
 
 
 class Slice(NamedTuple):
-    """The item keys that one slice found expired, and where the next slice starts (None at the end of the table)."""
+    """One slice of a TTL scan: the keys of the expired items, and where to continue (None at the end of the table)."""
 
     expired: list[bytes]
     cursor: bytes | None

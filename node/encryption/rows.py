@@ -77,7 +77,9 @@ class RowCipher:
         self._hidden_header = bytes([HIDDEN_KEY, self._key_id])
 
     def is_current(self, stored: bytes, *, hides_key: bool) -> bool:
-        """Whether a stored value has the given form and is encrypted with the newest key."""
+        """Whether a stored value is encrypted with the newest key, and hides its partition key exactly if
+        `hides_key`.
+        """
         return stored.startswith(self._hidden_header if hides_key else self._visible_header)
 
     def _next_nonce(self) -> bytes:

@@ -63,9 +63,10 @@ class ChildBirths:
             self.on_pause(((self._parts.hybrid_clock.reading() >> 16) - (split_time >> 16)) / 1000)
 
     def catch_up(self, parent_id: int, split: log_pb2.Split, snapshot_index: int) -> bool:
-        """Prepare to install a snapshot of the parent that was taken after `split`.
+        """Prepare the parent's replica to install a snapshot that was taken after `split`.
 
-        Return True if the caller must split the child off the parent's current, older state.
+        Return True if the caller must first create the child from the rows that the parent's replica has now, although
+        those rows are older than the split.
         """
         store, parent = self._parts.store, self._replicas.groups[parent_id]
         journal = parent.journal

@@ -45,8 +45,9 @@ class Placement:
     def at_start(self, stored: AbstractSet[int], retired: AbstractSet[int]) -> dict[int, tuple[str, ...]]:
         """Return the groups to open at startup, in order, each with its initial voters.
 
-        A group that was initially placed here and never left gets the voters of that placement. Any other stored group
-        gets no voters, because the initial placement is outdated. It uses its stored membership or its leader's.
+        The `stored` groups have a membership record on disk. They get no initial voters, because the initial placement
+        may be outdated: they use the stored membership or their leader's. Any other group that was initially placed on
+        this node gets the voters of that placement, unless its replica was deleted (`retired`).
         """
         first = {
             group_id: replicas
@@ -58,8 +59,9 @@ class Placement:
     def may_open(self, group_id: int, kind: Kind, children: Children, *, is_marked: bool = False) -> bool:
         """Whether a message of this kind, for a group that has no replica here, should open an empty replica.
 
-        A node that has lost data (`is_marked`) may be a voter without any record of it, and recovery from quorum loss
-        needs every voter. Such a node trusts the sender over the catalog, which may be unavailable or have lost a move.
+        `is_marked` means that this node has lost data. It may then be a voter without knowing it, and recovery from
+        quorum loss needs every voter. A marked node therefore trusts the sender rather than the catalog, because the
+        catalog may be unavailable or may have lost the record of a move.
         """
         is_needed = is_marked and kind in _OPENING_OR_ELECTING
         if group_id in self._placed:

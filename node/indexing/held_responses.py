@@ -71,7 +71,9 @@ class HeldResponses:
                 self._held.append(one)
 
     def release_all(self) -> None:
-        """Send all held responses, because only a leader learns of the targets' progress."""
+        """Send all held responses. Called after losing the leadership, because only a leader hears of index
+        progress.
+        """
         held, self._held = self._held, deque()
         for one in held:
             one.respond()

@@ -40,7 +40,7 @@ class ExpirySession(RouterSession):
         )
 
     def respond(self, operation_id: int, status: data_pb2.ResultStatus, item: bytes = b"") -> None:  # noqa: ARG002
-        """Report False if the table no longer exists. Any other status means that a retry is needed."""
+        """Call the operation's ExpiryDone with False if the table no longer exists, and otherwise with None (retry)."""
         self._waiting.pop(operation_id)(False if status == data_pb2.TABLE_GONE else None)
 
     def refuse(self, operation_id: int, status: data_pb2.ResultStatus, leader: str | None = None) -> None:  # noqa: ARG002

@@ -87,7 +87,7 @@ def _has_gap(folder: Path) -> bool:
 
 
 def _largest_values(manifest: Path) -> dict[int, int]:
-    """The largest value of each leading field, by tag."""
+    """Read a RocksDB manifest, and return the largest value of each field in _LEADING_TAGS, keyed by tag."""
     largest = dict.fromkeys(_LEADING_TAGS, 0)
     for record in _records(manifest):
         position = 0

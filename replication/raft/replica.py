@@ -246,8 +246,9 @@ class RaftReplica:
     def ship(self, *, is_busy: bool = False, to_all: bool = False) -> None:
         """Send the new entries and commits to the followers.
 
-        A node that is busy or short of cores holds back entries from followers that no commit or router needs. `to_all`
-        disables that, because a leadership transfer has to wait until its target has the whole log.
+        On a node that is busy or short of cores, a follower gets its entries later if it is not needed for the commit
+        and serves no router's reads. `to_all` disables this delay, because a leadership transfer has to wait until its
+        target has the whole log.
         """
         if self.leader is not None:
             may_hold = not to_all and (is_busy or self.parts.settings.shares_cores)

@@ -18,7 +18,7 @@ def log_policy_warning(warning: str) -> None:
 
 
 class PolicyWarnings:
-    """The latest warning about each subject. Changed only on the event loop."""
+    """The latest policy warning about each subject. Changed only on the event loop."""
 
     def __init__(self) -> None:
         self._by_subject: dict[str, str] = {}

@@ -74,7 +74,10 @@ class Ticket:
         return True
 
     def claim(self, decided: Callable[[], None]) -> None:
-        """Request admission and call `decided` once, possibly before returning. A rejection is refunded first."""
+        """Ask the accounts to admit the request, and call `decided` once, possibly before this method returns.
+
+        If the request is rejected, the units already taken for it are refunded before `decided` is called.
+        """
         self._undecided = 1
         claims = [(index, NO_RANGE, _INDEX_UNITS) for index in self._indexes]
         if self._account is not None:

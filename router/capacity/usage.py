@@ -20,7 +20,7 @@ SAMPLES_PER_RATE: Final = 128
 
 
 class Sample(NamedTuple):
-    """A sampled key that represents one or more requests. Keys are user data."""
+    """The key of a sampled request, which stands for one or more requests. Treat the key as user data."""
 
     # Starts with the 16-byte hash of the partition key. Without `attributes_json`, it is the key of an item.
     key: bytes

@@ -107,7 +107,10 @@ class Authenticator:
             self._hash_in_thread(exchange, hashed)
 
     def _hash_in_thread(self, exchange: Exchange, hashed: Callable[[str | Exception], None]) -> None:
-        """Hash a large body. Until then, a body on an unverified connection counts in `unverified_bytes_buffered`."""
+        """Hash a large body in a thread, and pass the result to `hashed`.
+
+        If the connection is not verified yet, the body counts in `unverified_bytes_buffered` until the hash is done.
+        """
         server = self._server
         unverified_bytes = 0 if exchange.connection.is_verified else len(exchange.body)
 

@@ -73,7 +73,10 @@ class PartitionMap:
 
     @property
     def holds_followers(self) -> bool:
-        """Whether followers are held back to inject one stale read. If so, all other reads must go to the leaders."""
+        """Whether followers are being kept behind so that a fault rule can inject a stale read.
+
+        While they are, every read except the injected one must go to a leader.
+        """
         return self._replica_delay_ms == HELD_MS
 
     def delays_replicas(self, setting_ms: int) -> bool:

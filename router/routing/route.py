@@ -23,9 +23,9 @@ class Route:
         self.probe_count = 0
 
     def has_deposed(self, node_id: str, pending: Pending) -> bool:
-        """Whether `node_id` was replaced as leader, in a later term than the one that `pending` is addressed to.
+        """Whether a node other than `node_id` now leads, in a later term than the one that `pending` is addressed to.
 
-        A write without a term only requires that another node leads.
+        If `pending` is addressed to no term, it is enough that another node leads.
         """
         if self.leader in ("", node_id):
             return False

@@ -134,7 +134,9 @@ class Chain:
         return intact[-1] if intact else None
 
     def expire(self, earliest: int) -> bool:
-        """Drop the bases and runs that only times before `earliest` need. Return whether any were dropped."""
+        """Drop the bases and runs that are needed only to restore to a time before `earliest`. Return whether any
+        were.
+        """
         if (base := self.successor(earliest)) is None:
             return False
         del self.bases[: self.bases.index(base)]

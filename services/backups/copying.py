@@ -31,7 +31,10 @@ class _GapInChanges(Exception):
 
 
 async def copy_table(recording: Recording, shipper: Shipper) -> Base:
-    """Copy the table and add the base to the chain. Used for the first base, and to replace damaged objects."""
+    """Copy the table, and add the copy to the archive chain as a base (a full snapshot).
+
+    This creates the chain's first base, and a new base after objects were damaged.
+    """
     chain, progress = recording.chain, recording.progress
     if "copying" not in progress:
         # After damage, the new base must include every change that the lost runs contained.

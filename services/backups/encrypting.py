@@ -1,7 +1,8 @@
 """The job that waits until the archive has no plaintext of a newly encrypted table, and then updates the catalog.
 
-This job changes no objects. Each object is encrypted by the only job that may delete it: its recording job, or the
-upkeep job. Invariant: jobs that start after a table's encryption has begun write no plaintext, so the wait ends.
+This job encrypts nothing itself. Each archive object is encrypted by the only job that may delete the object: either
+the job that recorded it or the upkeep job. Invariant: jobs that start after a table's encryption has begun write no
+plaintext, so the wait ends.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ def _waiting_tables(cluster: Cluster) -> list[TableInfo]:
 
 
 async def follow_catalog(context: Context, jobs: list[Job]) -> None:
-    """Add this job if it does not exist and a table still has plaintext in the archive."""
+    """Add the ENCRYPT_ARCHIVE job if it does not exist and a table still has plaintext in the archive."""
     if not jobs and _waiting_tables(context.cluster):
         await context.jobs.put(Job(ENCRYPT_ARCHIVE, ENCRYPT_ARCHIVE, {}))
 

@@ -41,7 +41,10 @@ class Partitions:
         self._stream_id = stream_id
 
     async def states(self) -> States:
-        """Wait until all partitions record, and return their states. These cover the ring once, parents first."""
+        """Wait until every partition is recording the table's changes, and return the partitions' states.
+
+        The partitions cover the ring exactly once, and each parent comes before its children.
+        """
         while True:
             states = await _with_retries(partial(self._cluster.recording_states, self._stream_id))
             if all(state.opened_time for state in states.values()):

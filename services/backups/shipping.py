@@ -163,10 +163,11 @@ class Shipper:
                 self._positions[str(partition)] = trimmed
 
     async def _read(self, states: States) -> tuple[list[bytes], dict[str, int]]:
-        """Read the rows of one run. Return them with the last position read from each partition.
+        """Read the changes for one run object. Return them with the last position read from each partition.
 
-        An item's changes from before a split are in the parent. `states` lists the parent first, with its state after
-        the split, and a partition is read only when all earlier ones are exhausted.
+        After a split, an item's older changes are in the parent partition, and must be read first. `states` therefore
+        lists each parent before its children, with a state taken after the split. A partition is read only when all
+        partitions before it have been read to their end.
         """
         rows: list[bytes] = []
         positions, size_bytes = {}, 0

@@ -22,7 +22,7 @@ _MEMBERS: Final[dict[str, tuple[type, ...]]] = {
 
 
 async def describe_throttling(cluster: Cluster) -> Json:
-    """Return the cluster's default switch as `on`, and the `tables` whose switches differ from it."""
+    """Return the cluster's default throttling switch as `on`, and the tables that differ from it as `tables`."""
     await cluster.confirm()
     return _report(cluster)
 

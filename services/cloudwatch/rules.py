@@ -1,7 +1,7 @@
 """The contributor insights rules of tables and global indexes, and how they are stored. Pure.
 
-Invariant: the state is one table setting, keyed by resource id. Backups and replicas copy only a fixed list of
-settings, and a recreated index has a new id, so none of them inherits the state.
+Invariant: the rules are stored in one table setting, keyed by the id of the table or index. Backups and replicas do not
+inherit the rules, because they copy only a fixed list of settings. Nor does a recreated index, because it has a new id.
 """
 
 from __future__ import annotations

@@ -108,7 +108,7 @@ async def keys_of_new_replicas(cluster: Cluster, table: TableInfo, wanted: Repli
 
 
 async def keys_of_replicas(cluster: Cluster, table: TableInfo, key_ids: Mapping[str, str]) -> dict[str, str]:
-    """Prepare all members for a change of keys. Takes key ids and returns ARNs, both by region."""
+    """Prepare all members for a change of KMS keys. `key_ids` has a key id per region, and the result a key ARN."""
     group = group_of(table)
     if key_ids.keys() != replicas_of(group).keys():
         raise key_for_each_replica()

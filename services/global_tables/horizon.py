@@ -20,7 +20,11 @@ POLLS_PER_INTERVAL: Final = 4
 
 
 async def advance_horizon(sender: Sender, progress: Json) -> None:
-    """Until cancelled, record the current time and make it the horizon one interval later, once it has settled."""
+    """Keep advancing the horizon, the time before which item versions are dropped. Runs until cancelled.
+
+    Each round notes the current time. That time becomes the horizon once an interval has passed and no older write can
+    still arrive.
+    """
     cluster = sender.cluster
     interval_ms = cluster.settings.regions.horizon_interval_ms
     while True:

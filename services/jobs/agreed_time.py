@@ -1,4 +1,4 @@
-"""Provides the time for irreversible deletions, which must not depend on one machine's clock."""
+"""The time as both this machine and the nodes see it, so that no irreversible deletion relies on a single clock."""
 
 from __future__ import annotations
 

@@ -165,7 +165,8 @@ class Cluster:
     ) -> asyncio.Future[bytes]:
         """Send an operation to a partition. The future yields the result's `item`, or raises PartitionMoved.
 
-        An operation on a whole partition needs `splits`, from the map that the caller used to choose its partitions.
+        For an operation on a whole partition, pass `splits`: the number of times that the partition has split,
+        according to the partition map from which the caller chose it.
         """
         operation = _AwaitedOperation(kind, partition, table_id, key)
         operation.item, operation.issued_at, operation.prefers_leader = item, issued_at, prefers_leader

@@ -46,7 +46,10 @@ class JsonService:
 
 
 async def parse_call(service: Service, title: str, supported: Container[str], operation: str, body: bytes) -> Json:
-    """Reject an unsupported operation, or parse its request on a thread, because the model may have to be read."""
+    """Parse a request. Raises DynamoError if the operation is unsupported or the request is invalid.
+
+    Parsing runs in a thread, because the service model may first have to be read from disk.
+    """
     if operation not in supported:
         message = f"The {title} operation {operation} is not supported by this version of Trizone"
         raise DynamoError("UnknownOperationException", message)

@@ -155,7 +155,10 @@ class JobTable:
             raise service_unavailable("Too many jobs are being created concurrently")
 
     async def put(self, job: Job) -> bool:
-        """Add a job without waking workers. Use for inactive jobs and catalog jobs. Returns False if it exists."""
+        """Add a job without waking the workers. Returns False if the job already exists.
+
+        Use this for inactive jobs, and for jobs that a kind's `follow_catalog` adds.
+        """
         await self.create()
         try:
             await self._call("PutItem", Item=_item(**asdict(job)), ConditionExpression="attribute_not_exists(id)")

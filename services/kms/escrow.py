@@ -24,7 +24,10 @@ _PREFIX = "keys/"
 
 
 def name_of_copy(ciphertext: bytes) -> str | None:
-    """Return the archive object needed to decrypt `ciphertext`, or None if the built-in KMS did not encrypt it."""
+    """Return the name of the archive object that holds a copy of the key for `ciphertext`.
+
+    Returns None if the built-in KMS did not produce `ciphertext`.
+    """
     try:
         return _PREFIX + ciphertexts.material_of(ciphertext).secret_id
     except KmsRefused:

@@ -111,7 +111,10 @@ async def require_usable(cluster: Cluster, key: WrappedKey) -> bytes:
 
 
 async def check_tables(cluster: Cluster, arn: str = "") -> None:
-    """Check the keys of all tables, or of those under one KMS key. Raises DynamoError after it has tried them all."""
+    """Check the KMS key of every table, or only of the tables that use the key `arn`.
+
+    If any check fails, the first DynamoError is raised after all tables have been checked.
+    """
     await cluster.confirm()
     tables = [
         table

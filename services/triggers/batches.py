@@ -1,6 +1,7 @@
 """Groups stream records into batches, and decides how failed batches are retried. Pure: time is an argument.
 
-Invariant: records leave a lane only from its front, so the records of an item are never reordered.
+Invariant: an item's records all wait in the same queue (a lane), and leave only from its front, so they are never
+reordered.
 """
 
 from __future__ import annotations

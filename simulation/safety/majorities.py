@@ -93,7 +93,9 @@ class Majorities:
                 )
 
     def forget_splits(self) -> None:
-        """Stop tracking children without a commit, after disk failures that may have undone their splits."""
+        """Stop tracking the child groups that have not committed an entry yet. Disk failures may have undone their
+        splits.
+        """
         self.newest = {group_id: commit for group_id, commit in self.newest.items() if commit.parent is None}
 
     def _synced_on(self, group_id: int, position: Position, voters: Iterable[str]) -> list[str]:

@@ -116,7 +116,10 @@ def _ready(order: _Order, state: _State) -> list[int]:
 
 
 def _choose(order: _Order, state: _State) -> list[int]:
-    """Return the blocks to place next, which are all of one kind. An empty list means that no valid order exists."""
+    """Return the blocks to place next. An empty list means that no valid order exists.
+
+    The returned blocks all have the same `starts_empty` and the same `ends_empty`.
+    """
     ready = _ready(order, state)
     if state.has_value:
         keeping = _of_kind(order, ready, starts_empty=False, ends_empty=False)

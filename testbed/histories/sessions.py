@@ -28,13 +28,15 @@ class Versions(Protocol):
     """
 
     def phantom(self, read: Call) -> str:
-        """Return why no write can have produced the value that `read` saw, or "" if one can."""
+        """If no write can have produced the value that `read` saw, return the reason. Otherwise return ""."""
 
     def limit(self, read: Call) -> float:
         """Return the limit of `read`: a version with a higher mark is newer than the version that `read` saw."""
 
     def mark(self, call: Call) -> float | None:
-        """Return the mark of the version that a call read or wrote, or None if it is unknown."""
+        """Return the mark (the position in version order) of the version that a call read or wrote, or None if
+        unknown.
+        """
 
     def behind(self, limit: float, at: float) -> tuple[int, float]:
         """Return the number of versions above `limit` that were known before `at`, and when the first became known."""
@@ -99,7 +101,7 @@ def _measure_reads(
 
 @dataclass(slots=True)
 class _ClientMarks:
-    """For each client, the return times of its calls and the highest mark up to each of those times."""
+    """For each client, when each of its calls returned, and the newest version's mark that it had seen by then."""
 
     times: dict[str, list[float]] = field(default_factory=dict)
     marks: dict[str, list[float]] = field(default_factory=dict)

@@ -124,7 +124,10 @@ def _later(one: Call | None, other: Call) -> Call:
 
 
 def _fill_gaps(stages: Stages, latest: Sequence[Call | None]) -> None:
-    """Fill each stage that has no adder. Of the unplaced additions invoked early enough, use the first to return."""
+    """Check that each stage without a known addition can be started by an unplaced one. Raises NoValidOrder.
+
+    Among the additions that were invoked early enough for a stage, the one that returned first is chosen.
+    """
     count = len(stages.adders)
     # For each stage, the first call to return in that or a later stage. The stage's adder must be invoked by then.
     first: list[Call | None] = [None] * (count + 1)

@@ -242,7 +242,10 @@ def _emptier_node(plan: _Plan, child: pb.Partition) -> tuple[str, str]:
 
 
 def _emptier_leader(plan: _Plan, child: pb.Partition, leaders_az: str) -> str:
-    """Return the child's replica that leads the fewest partitions. On a tie, its preferred leader loses."""
+    """Return the node that should lead the child: of its eligible replicas, the one that leads the fewest partitions.
+
+    On a tie, another node is chosen over the child's current preferred leader.
+    """
     others = [one for one in plan.partitions.values() if one.id not in (CATALOG_PARTITION, child.id)]
     led = Counter(one.preferred_leader for one in others)
     eligible = [

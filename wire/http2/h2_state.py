@@ -15,7 +15,10 @@ class H2State(H2Connection):
 
     @property
     def open_inbound_streams(self) -> int:
-        """The stream count, capped so that h2 does not close the connection. The caller resets extra streams."""
+        """The number of open streams, capped so that h2 never closes the connection for exceeding the stream limit.
+
+        The connection resets the excess streams itself.
+        """
         return min(super().open_inbound_streams, self.local_settings.max_concurrent_streams - 1)
 
     def take_content_length(self, stream_id: int) -> int:

@@ -168,7 +168,9 @@ class Stream:
             self.reject("too many large messages are arriving on this connection at once", True)
 
     def reject(self, reason: str, is_too_large: bool) -> None:
-        """Drop the partial message and all later ones. Raises ProtocolError if `rejected` is not set."""
+        """Drop the partial message and all later ones. Raises ProtocolError if the stream has no `rejected`
+        callback.
+        """
         rejected = self.rejected
         if rejected is None:
             raise ProtocolError(reason)

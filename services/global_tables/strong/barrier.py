@@ -100,7 +100,8 @@ class Barrier:
     async def _forward_entry(self, slot: int) -> None:
         """Forward the entry in `slot` to the acceptors, under its original ballot so that no proposer is preempted.
 
-        Its proposer may have acknowledged the entry and then lost contact with the other acceptors.
+        This is needed because the entry's proposer may have acknowledged it and then lost contact with the other
+        acceptors.
         """
         read = pb.JournalRead(after_slot=slot - 1, until_slot=slot, with_bodies=True)
         entries = latest_entries(await self._quorum.majority(pb.JournalRequest(read=read)))

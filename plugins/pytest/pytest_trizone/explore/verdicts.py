@@ -105,7 +105,10 @@ def _reads(request: Request, write: Request) -> bool:
 
 
 def _repeated_write(run: Run, at: int) -> Request | None:
-    """Return a write of the duplicate delivery at `at` that repeats an earlier write and changed its item again."""
+    """Return the first write before position `at` that repeats an earlier write and changed its item again, or None.
+
+    `at` is the position of a duplicate stream delivery in the request log.
+    """
     earlier = set()
     for request in run.requests[:at]:
         # A new timestamp does no harm, but a second increment does, even if its request has another token.
