@@ -28,7 +28,7 @@ class RequestFaultBridge(LoopBridge):
         self._fault_token = fault_token
 
     def command(self, request: Json) -> bytes:
-        """Run the request's `command`. Return all rules, and the faults that the rule `id` injected. Raises Refusal."""
+        """Run the request's `command`. Return all rules, and how many faults the rule `id` injected. Raises Refusal."""
         if self._injector is None:
             raise Refusal(HTTPStatus.BAD_REQUEST, "fault injection is off; restart the cluster with --fault-injection")
         require_fault_token(request, self._fault_token)

@@ -1,6 +1,6 @@
 """Expires the bases and runs that are older than the recovery period.
 
-Expiry cannot be undone. So it uses the time that the nodes agree on instead of one machine's clock, and it first checks
+Expiry cannot be undone. So it uses a time that both this machine and the nodes have reached, and it first checks
 again that the base which replaces the expired ones is undamaged.
 """
 
