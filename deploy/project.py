@@ -253,9 +253,7 @@ class Project:
         return frozenset(json.loads(self.inspect(service, "{{json .NetworkSettings.Networks}}")))
 
     def _run_in_parallel(self, attachments: Sequence[Attachment], command: _Command) -> None:
-        """Run the docker commands concurrently. Each takes half a second, so in sequence they would cut links one by
-        one.
-        """
+        """Run the docker commands concurrently, so that all links are cut at once. Each takes half a second."""
         containers = self.containers()
         with ThreadPoolExecutor(CALLS_MAX) as pool:
             calls = [pool.submit(docker, *command(one, containers[one.service])) for one in attachments]

@@ -1,6 +1,7 @@
 """Detects whether anything was written to a cluster, so that a seed which is still intact need not be loaded again.
 
-Invariant: two equal `Position`s mean that no table, setting or item changed between them. If in doubt, there is none.
+Invariant: if `position_of` returns the same Position twice, no table, setting or item changed in between. If in doubt,
+it returns None.
 """
 
 from __future__ import annotations

@@ -72,8 +72,6 @@ class Lineage:
         return start, max(start, min(end, high))
 
     def stored_range(self, head: bytes) -> tuple[bytes, bytes]:
-        """Return the physical key range of this partition's rows in the table or token bucket whose prefix is
-        `head`.
-        """
+        """Return the physical key range of this partition's rows in the table or token bucket with prefix `head`."""
         head = self.rows_prefix + head
         return span(head, self.first_hash, self.end) if self.is_shared else (head, keyspace.after(head))

@@ -63,7 +63,7 @@ class RegionOutbox(StreamRecords):
         self._store.put(_DATA, self._versions_head + key, version)
 
     def observe(self, clock: int, epoch: int, hybrid_time: int) -> None:
-        """Advance the outbox to the `clock` and `epoch` sent by another region, in the log entry with `hybrid_time`."""
+        """Advance to the `clock` and `epoch` of a merge of remote writes. `hybrid_time` is its log entry's time."""
         stored = self.stored
         if clock >= hybrid_time or epoch > stored.epoch:
             # End the open row first, because its versions were assigned from the current position.

@@ -401,9 +401,7 @@ class _ThreadOperations(Operations):
             self.failed(call, error)
 
     def run_guarded(self, call: Call, work: Callable[[], None]) -> None:
-        """Run a later step of a call. A BatchWriteItem step runs on the parsing thread, as it may parse the body
-        again.
-        """
+        """Run a later step of a call. BatchWriteItem may parse its body again, so it runs on the parsing thread."""
         if call.target.endswith(b".BatchWriteItem"):
             self._calls.run(call, partial(super().run_guarded, call, work), may_refuse=False)
         else:

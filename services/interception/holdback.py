@@ -104,9 +104,7 @@ class Holdback:
             self.release_leftover()
 
     def release_leftover(self) -> None:
-        """In the background, release the followers that are still held after a router was killed or a release
-        failed.
-        """
+        """In the background, release followers that a killed router or a failed release has left held back."""
         if self._releasing is None or self._releasing.done():
             self._releasing = self._tasks.start("held-followers", self._keep_releasing())
 

@@ -140,9 +140,7 @@ class JobTable:
         return jobs
 
     async def add(self, job: Job, check: Callable[[list[Job]], None] = lambda _others: None) -> None:
-        """Add a job unless its id exists. `check` receives the existing jobs of its kind, and may raise to reject
-        it.
-        """
+        """Add a job unless its id exists. `check` gets the existing jobs of its kind, and may raise to reject it."""
         await self.create()
         async with self._waking_workers():
             for attempt in range(ADD_ATTEMPTS_MAX):

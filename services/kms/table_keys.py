@@ -75,9 +75,7 @@ async def encryption_of_new_table(
 
 
 def authorize_new_key(cluster: Cluster, caller: Caller, key_id: str, arn: str, table_name: str) -> None:
-    """Raise AccessDeniedException unless the caller may use the key `arn` for a table. `key_id` is its name as
-    given.
-    """
+    """Raise AccessDeniedException unless the caller may give a table the key `arn`, requested as `key_id`."""
     if arn and key_id != AWS_MANAGED_ALIAS:
         cluster.authorizer.require_key(caller, ("kms:DescribeKey", "kms:CreateGrant", "kms:Decrypt"), arn, table_name)
 

@@ -86,9 +86,7 @@ class Barrier:
         return slot
 
     async def _poll_again(self, slot: int) -> None:
-        """Poll the acceptors again for `slot`. An entry that just one has accepted is usually on its way to the
-        others.
-        """
+        """Poll the acceptors again. An entry that only one acceptor has is usually on its way to the others."""
         replies = self._quorum.broadcast(pb.JournalRequest())
         with suppress(TimeoutError):
             async with asyncio.timeout(RETRY_S + 2 * self._quorum.round_trip_s):
