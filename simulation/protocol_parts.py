@@ -106,7 +106,7 @@ class Partition:
         self.group_id = group_id
         self._on_split = on_split
         self.term = 0
-        self.on_leadership_lost: Callable[[], None] = lambda: None
+        self._leadership_lost: Callable[[], None] = lambda: None
         self.journal = SimpleNamespace(last_index=parent.applied_index if parent else 1)
         self._draw = draw
         self._seconds = seconds
@@ -129,6 +129,9 @@ class Partition:
         self.entries: deque[tuple[int, bytes, Callable[[ProposalOutcome, object], None]]] = deque()
         self.barriers: list[Callable[[int | None], None]] = []
         self._lead()
+
+    def on_leadership_lost(self, callback: Callable[[], None]) -> None:
+        self._leadership_lost = callback
 
     def _lead(self) -> None:
         """Start a new term, with a new leader that has its own clock and loads the stored state."""
@@ -200,7 +203,7 @@ class Partition:
             ended(ProposalOutcome.UNKNOWN, None)
         for confirmed in barriers:
             confirmed(None)
-        self.on_leadership_lost()
+        self._leadership_lost()
         self.replica.refuse_held()
         for _ in range(self._draw.randint(0, len(entries))):
             index, payload, _ = entries.popleft()

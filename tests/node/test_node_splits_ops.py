@@ -86,7 +86,8 @@ def test_a_child_takes_its_log_and_window_out_of_those_of_the_other_groups(clust
     limited = replace(host.settings, logs_bytes=12 * MIB, windows_bytes=6 * MIB)
     host.replicas._parts = replace(host.replicas._parts, settings=limited)
     split(cluster)
-    sizes = [(one._settings.log_bytes_kept, one._settings.append_window_bytes) for one in host.replicas.groups.values()]
+    settings = [group.parts.settings for group in host.replicas.groups.values()]
+    sizes = [(one.log_bytes_kept, one.append_window_bytes) for one in settings]
     assert sizes == [(4 * MIB, 2 * MIB)] * 3
 
 
