@@ -250,7 +250,7 @@ def _json(line: str) -> object:
     except orjson.JSONDecodeError:
         if line.endswith("\n"):
             raise
-        raise HistoryError("the line is truncated or longer than LINE_CHARACTERS_MAX") from None
+        raise HistoryError(f"the line is truncated or longer than {LINE_CHARACTERS_MAX:,} characters") from None
 
 
 @contextmanager
