@@ -1,4 +1,4 @@
-"""Moves the replicas of the partitions that this node leads to the nodes that the catalog assigns, step by step.
+"""Moves replicas, step by step, to the nodes that the catalog assigns. Each partition's leader does this for its group.
 
 node.background.move_steps chooses each step, and node.background.tables reports the finished move to the catalog.
 Invariants: a move depends on no state that a crash could lose. After becoming a partition's leader, a node takes no

@@ -1,7 +1,7 @@
 """Holds the response to a write until its global index changes are applied, if `index_wait_ms` is set.
 
 Invariant: the write is already committed and applied, so the response is the same whether it is released because the
-changes were applied, the wait timed out or the leadership ended. The outbox limits also bound the number of responses.
+changes were applied, the wait timed out or the leadership ended. The outbox's size limit bounds how many are held.
 """
 
 from __future__ import annotations

@@ -97,7 +97,7 @@ class DaxClients:
         return values
 
     async def write(self, process: CacheProcess, kind: str, keys: Sequence[str]) -> None:
-        """Send a write of a `kind` from _WRITES. Only batches and transactions use all keys. Raises DynamoError."""
+        """Send one write. `kind` is one of _WRITES, and single-item writes use the first key. Raises DynamoError."""
         operation, request, values = self._write_request(kind, keys)
         writes = [self._history.begin_write(key, value) for key, value in values.items()]
         for key, value in values.items():
