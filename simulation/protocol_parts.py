@@ -90,7 +90,8 @@ class Partition:
     """
 
     leader_id = "n1"
-    is_leader = is_ready_leader = is_membership_committed = True
+    is_leader = is_ready_leader = True
+    members = SimpleNamespace(is_committed=True)
     membership = SimpleNamespace(voters=("n1", "n2", "n3"), learners=())
 
     def __init__(
