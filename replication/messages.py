@@ -261,8 +261,10 @@ def decode(source: replication_pb2.RaftMessage) -> PeerMessage:
     message = Message(kind, term, source.index, source.log_term, source.commit_index, source.sent_at)
     if kind in FLAG_FIELDS:
         setattr(message, FLAG_FIELDS[kind], source.flag)
-    if kind in SEQUENCE_FIELDS:
-        setattr(message, SEQUENCE_FIELDS[kind], source.sequence == 1 if kind is Kind.APPEND_OK else source.sequence)
+    if kind is Kind.APPEND_OK:
+        message.serves_reads = source.sequence == 1
+    elif kind in SEQUENCE_FIELDS:
+        setattr(message, SEQUENCE_FIELDS[kind], source.sequence)
     if kind is Kind.VOTE_GRANTED:
         message.nonce, message.index = source.index, 0
     payloads = source.payloads[:]

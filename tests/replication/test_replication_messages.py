@@ -173,3 +173,7 @@ def test_kinds_keep_their_numbers() -> None:
 def test_named_fields_keep_the_released_wire_format(kind, named, on_wire) -> None:
     raw = carried(1, Message(kind, 3, **named))
     assert (raw.index, raw.sequence, raw.flag) == on_wire
+    if kind is Kind.SNAPSHOT_CHUNK:
+        raw.membership.SetInParent()
+    decoded = decode(raw)
+    assert {name: getattr(decoded, name) for name in named} == named
