@@ -182,7 +182,7 @@ def test_a_leader_sends_commit_notices_only_to_followers_that_serve_reads(is_rea
     lone.sync()
     lone.sent.clear()
     last = lone.replica.journal.last_index
-    lone.receive(Kind.APPEND_OK, term, "n2", index=last, serves_reads=int(is_read))
+    lone.receive(Kind.APPEND_OK, term, "n2", index=last, serves_reads=is_read)
     lone.tick()
     assert lone.replica.commit_index == last
     told = [(target, message.index, message.commit_index) for target, message, _ in lone.sent]
