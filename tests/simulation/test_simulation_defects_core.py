@@ -119,7 +119,7 @@ DEFECTS = {
     trust_leases_too_long: "may vote before that",
     forget_applied_index: "state differs between replicas",
     keep_deferred_rows_after_a_recovery: "a restart would change the rows",
-    apply_entries_before_their_commit: "first .* applied .* commit",
+    apply_entries_before_their_commit: "has invalid indexes",
     start_an_empty_disk_without_marks: "voted for|without committed entry|without a rebuild",
     vote_twice: "voted for",
     change_two_members_at_once: "was committed right after",
