@@ -37,7 +37,7 @@ def node_at(server: socket.socket) -> NodeSettings:
 
 def test_a_connection_attempt_that_times_out_before_the_call_is_a_timeout(paused: socket.socket) -> None:
     with NodeProbe([node_at(paused)], "c") as probe:
-        assert [answer.reason for answer in probe.poll(60)] == ["timed out"]
+        assert [answer.reason for answer in probe.query(60)] == ["timed out"]
 
 
 @pytest.mark.parametrize(
