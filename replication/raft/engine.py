@@ -234,14 +234,6 @@ class Engine(syncobj.SyncObj):
         if index > self.commit_index:
             self.commit_index = index
 
-    def run_leader_tick(self, match_indexes: dict[str, int]) -> None:
-        """Let pysyncobj advance the commit index by its own rule. The caller has already checked the quorum."""
-        now = self._monotonic()
-        _CLOCK.set(now)
-        self._SyncObj__raftMatchIndex = {_Node(peer): index for peer, index in match_indexes.items()}
-        self._SyncObj__lastResponseTime = dict.fromkeys(self._SyncObj__raftMatchIndex, now)
-        self.doTick(0.0)
-
     def withhold_commits_after(self, index: int) -> None:
         """Lower the commit index to `index` in order to delay commits. `index` must not be below the applied index."""
         self.commit_index = index

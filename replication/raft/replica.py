@@ -229,8 +229,6 @@ class RaftReplica:
             is_due = now > engine.election_deadline
         elif leader.replicator.has_quorum(self.parts.settings.election_timeout_max_s):
             is_due = now > leader.replicator.heartbeat_due
-            if is_due:
-                engine.run_leader_tick({peer: progress.match_index for peer, progress in self._followers().items()})
         else:
             self._step_down(engine.term)
             is_due = False
