@@ -97,6 +97,11 @@ streams:
   # node_bytes_max: 8589934592      # maximum uncompressed size of the records on one node
   # when_full: throttle             # reject writes to tables with a stream; trim: delete the oldest records instead
 
+vectors:
+  # search_bytes_max: 536870912     # a search that must examine more index entries than this is refused
+  # creating_ms: 2000               # minimum time before an added vector index starts to backfill
+  # backfilling_ms: 6000            # minimum time for which it then reports Backfilling
+
 # Functions that event source mappings refer to by name (docs/guides/functions.md). `trizone trigger add` does not need
 # an entry here.
 functions:

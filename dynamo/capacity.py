@@ -53,6 +53,7 @@ def consumed_capacity_json(
     table_units: float,
     local_units: Mapping[str, float] | None = None,
     global_units: Mapping[str, float] | None = None,
+    vector_bytes: Mapping[str, float] | None = None,
     *,
     kind: str = "",
 ) -> dict[str, Any] | None:
@@ -60,7 +61,7 @@ def consumed_capacity_json(
 
     `mode` is the request's ReturnConsumedCapacity. `local_units` and `global_units` map the name of each index that
     consumed capacity to its units, and the total includes them (API reference: ConsumedCapacity). Transactions also
-    report the units under `kind`, which is ReadCapacityUnits or WriteCapacityUnits.
+    report the units under `kind`, which is ReadCapacityUnits or WriteCapacityUnits. The total excludes `vector_bytes`.
     """
 
     def shown(units: float) -> dict[str, Any]:
@@ -75,4 +76,6 @@ def consumed_capacity_json(
         for member, units in (("LocalSecondaryIndexes", local_units), ("GlobalSecondaryIndexes", global_units)):
             if units:
                 consumed[member] = {name: shown(taken) for name, taken in units.items()}
+        if vector_bytes:
+            consumed["VectorIndexes"] = {name: {"VectorWriteRequestBytes": size} for name, size in vector_bytes.items()}
     return consumed

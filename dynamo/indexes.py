@@ -28,6 +28,7 @@ from typing import Final
 from dynamo.keys import PARTITION_HASH_BYTES, KeyAttribute, KeySchema, combined_hash, delimited
 from dynamo.limits import PARTITION_KEY_BYTES_MAX, SORT_KEY_BYTES_MAX
 from dynamo.values import AttributeValue, Item
+from dynamo.vectors import VectorDefinition
 
 _KEY_BYTES_MAX: Final = {"HASH": PARTITION_KEY_BYTES_MAX, "RANGE": SORT_KEY_BYTES_MAX}
 
@@ -72,6 +73,13 @@ class IndexDefinition:
     hash_key: bytes = field(default=b"", repr=False)
     # If true, the index partition key is hashed without `hash_key`, to keep the order from before encryption.
     keeps_ring_hash: bool = False
+    # Set for a vector index, whose kind is GLOBAL.
+    vector: VectorDefinition | None = None
+
+    @cached_property
+    def defined_attributes(self) -> tuple[KeyAttribute, ...]:
+        """The attributes that the index needs in the table's AttributeDefinitions."""
+        return (*self.partition, *self.sort) if self.vector is None else self.vector.schema
 
     @cached_property
     def key_names(self) -> tuple[str, ...]:
@@ -81,7 +89,8 @@ class IndexDefinition:
     @cached_property
     def projected_names(self) -> tuple[str, ...] | None:
         """The names of the attributes that an entry can hold, or None if the index projects all attributes."""
-        return None if self.included is None else _distinct([*self.key_names, *self.included])
+        defined = [attribute.name for attribute in self.defined_attributes]
+        return None if self.included is None else _distinct([*self.key_names, *defined, *self.included])
 
     def fault_in(self, item: Item) -> tuple[KeyAttribute, KeyFault] | None:
         """Return the item's first invalid index key attribute and the reason, or None if all are valid.
@@ -124,6 +133,11 @@ class IndexDefinition:
         """Return the item's projected attributes, or the item itself if the index projects all attributes."""
         names = self.projected_names
         return item if names is None else {name: item[name] for name in names if name in item}
+
+
+def vector_dimensions(indexes: Iterable[IndexDefinition]) -> dict[str, int]:
+    """Return the dimensions of each attribute that has a vector index."""
+    return {index.vector.attribute: index.vector.dimensions for index in indexes if index.vector is not None}
 
 
 def partition_end(table_key: KeySchema, item: Item, item_key: bytes) -> int:

@@ -43,18 +43,8 @@ GROUPS: Final[Mapping[str, tuple[str, ...]]] = {
     "Contributor insights": (*("ListContributorInsights", "DescribeContributorInsights", "UpdateContributorInsights"),),
 }
 
-_VECTOR_INDEX: Final = {
-    "IndexName": "vectors",
-    "VectorAttribute": {"AttributeName": "v"},
-    "Projection": {"ProjectionType": "ALL"},
-    "Dimensions": 8,
-    "DistanceFunction": "COSINE",
-}
 # Request members that need an unsupported feature, each with a value that causes the rejection.
 _REJECTED_EVERYWHERE: Final[Mapping[str, Any]] = {
-    "VectorIndexes": [_VECTOR_INDEX],
-    "VectorIndexOverride": [_VECTOR_INDEX],
-    "VectorIndexUpdates": [{"Create": _VECTOR_INDEX}],
     "GlobalTableSourceArn": "arn:aws:dynamodb:eu-west-1:000000000000:table/source",
 }
 _REJECTED_BY: Final[Mapping[str, Mapping[str, Any]]] = {

@@ -76,6 +76,12 @@ REMARKS: Mapping[str, str] = MappingProxyType(
         "membership.copy_bytes_per_s": "Speed limit for copying one replica to another node. It is lifted if the copy "
         "would otherwise fall too far behind the partition's writes.",
         "membership.rebuild_bytes_per_s": "Raises that limit while one of the partition's replicas is down.",
+        "vectors.search_bytes_max": "A search is refused if the index entries that it must examine are larger than "
+        "this in total, or if there are more than one for every 1,024 bytes of it.",
+        "vectors.creating_ms": "Minimum time for which an added vector index reports `Backfilling: false`. The default "
+        "of a temporary cluster is 0.",
+        "vectors.backfilling_ms": "Minimum time for which it then reports `Backfilling: true`. The default of a "
+        "temporary cluster is 0.",
         "streams.retention_ms": "Retention period of stream records. `trizone stream retention` overrides it.",
         "streams.delay_ms": "Delay before a record becomes visible to readers. `trizone stream delay` overrides it.",
         "streams.shard_ms": "Time after which a shard is closed and a child shard takes over.",

@@ -152,6 +152,7 @@ def _services_maker(
             run_native=operations.run_native,
             write_together=together.write,
             read_together=together.read,
+            search_bytes_max=settings.vectors.search_bytes_max,
             has_kinesis=bool(settings.kinesis.endpoint),
             run_task=run_task,
             encrypts_all=settings.security.encryption == "all",

@@ -119,7 +119,8 @@ def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCl
     """One cluster with two routers (az-a, az-b) for every test that does no harm."""
     from testbed.harness.cluster import LocalCluster
 
-    cluster = LocalCluster(tmp_path_factory.mktemp("shared"), routers=2, overrides={"capacity": FREQUENT_SAVES})
+    overrides = {"capacity": FREQUENT_SAVES, "vectors": {"creating_ms": 0, "backfilling_ms": 0}}
+    cluster = LocalCluster(tmp_path_factory.mktemp("shared"), routers=2, overrides=overrides)
     try:
         cluster.start()
         cluster.wait_whole()

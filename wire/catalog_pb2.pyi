@@ -208,7 +208,7 @@ class KeyAttribute(_message.Message):
     def __init__(self, name: _Optional[str] = ..., type: _Optional[_Union[KeyType, str]] = ...) -> None: ...
 
 class Index(_message.Message):
-    __slots__ = ("index_id", "name", "kind", "partition_keys", "sort_keys", "projection", "included", "state", "settings_json", "hash_key", "replaces", "keeps_ring_hash")
+    __slots__ = ("index_id", "name", "kind", "partition_keys", "sort_keys", "projection", "included", "state", "settings_json", "hash_key", "replaces", "keeps_ring_hash", "vector")
     INDEX_ID_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
@@ -221,6 +221,7 @@ class Index(_message.Message):
     HASH_KEY_FIELD_NUMBER: _ClassVar[int]
     REPLACES_FIELD_NUMBER: _ClassVar[int]
     KEEPS_RING_HASH_FIELD_NUMBER: _ClassVar[int]
+    VECTOR_FIELD_NUMBER: _ClassVar[int]
     index_id: int
     name: str
     kind: IndexKind
@@ -233,7 +234,22 @@ class Index(_message.Message):
     hash_key: bytes
     replaces: int
     keeps_ring_hash: bool
-    def __init__(self, index_id: _Optional[int] = ..., name: _Optional[str] = ..., kind: _Optional[_Union[IndexKind, str]] = ..., partition_keys: _Optional[_Iterable[_Union[KeyAttribute, _Mapping]]] = ..., sort_keys: _Optional[_Iterable[_Union[KeyAttribute, _Mapping]]] = ..., projection: _Optional[_Union[ProjectionKind, str]] = ..., included: _Optional[_Iterable[str]] = ..., state: _Optional[_Union[IndexState, str]] = ..., settings_json: _Optional[bytes] = ..., hash_key: _Optional[bytes] = ..., replaces: _Optional[int] = ..., keeps_ring_hash: bool = ...) -> None: ...
+    vector: VectorIndex
+    def __init__(self, index_id: _Optional[int] = ..., name: _Optional[str] = ..., kind: _Optional[_Union[IndexKind, str]] = ..., partition_keys: _Optional[_Iterable[_Union[KeyAttribute, _Mapping]]] = ..., sort_keys: _Optional[_Iterable[_Union[KeyAttribute, _Mapping]]] = ..., projection: _Optional[_Union[ProjectionKind, str]] = ..., included: _Optional[_Iterable[str]] = ..., state: _Optional[_Union[IndexState, str]] = ..., settings_json: _Optional[bytes] = ..., hash_key: _Optional[bytes] = ..., replaces: _Optional[int] = ..., keeps_ring_hash: bool = ..., vector: _Optional[_Union[VectorIndex, _Mapping]] = ...) -> None: ...
+
+class VectorIndex(_message.Message):
+    __slots__ = ("attribute", "dimensions", "distance", "schema", "hash_name")
+    ATTRIBUTE_FIELD_NUMBER: _ClassVar[int]
+    DIMENSIONS_FIELD_NUMBER: _ClassVar[int]
+    DISTANCE_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_FIELD_NUMBER: _ClassVar[int]
+    HASH_NAME_FIELD_NUMBER: _ClassVar[int]
+    attribute: str
+    dimensions: int
+    distance: str
+    schema: _containers.RepeatedCompositeFieldContainer[KeyAttribute]
+    hash_name: str
+    def __init__(self, attribute: _Optional[str] = ..., dimensions: _Optional[int] = ..., distance: _Optional[str] = ..., schema: _Optional[_Iterable[_Union[KeyAttribute, _Mapping]]] = ..., hash_name: _Optional[str] = ...) -> None: ...
 
 class TableKey(_message.Message):
     __slots__ = ("arn", "data_key", "wrapped_data_key", "is_external")

@@ -173,7 +173,14 @@ MOVED: ResultStatus
 ASK_PARENT: ResultStatus
 
 class RangeRead(_message.Message):
-    __slots__ = ("index_id", "start", "end", "backward", "limit", "bytes_max", "count_only", "key_names", "projected", "fetch")
+    __slots__ = ("index_id", "start", "end", "backward", "limit", "bytes_max", "count_only", "key_names", "projected", "fetch", "search", "vector_dimensions")
+    class VectorDimensionsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
     INDEX_ID_FIELD_NUMBER: _ClassVar[int]
     START_FIELD_NUMBER: _ClassVar[int]
     END_FIELD_NUMBER: _ClassVar[int]
@@ -184,6 +191,8 @@ class RangeRead(_message.Message):
     KEY_NAMES_FIELD_NUMBER: _ClassVar[int]
     PROJECTED_FIELD_NUMBER: _ClassVar[int]
     FETCH_FIELD_NUMBER: _ClassVar[int]
+    SEARCH_FIELD_NUMBER: _ClassVar[int]
+    VECTOR_DIMENSIONS_FIELD_NUMBER: _ClassVar[int]
     index_id: int
     start: bytes
     end: bytes
@@ -194,7 +203,31 @@ class RangeRead(_message.Message):
     key_names: _containers.RepeatedScalarFieldContainer[str]
     projected: _containers.RepeatedScalarFieldContainer[str]
     fetch: bool
-    def __init__(self, index_id: _Optional[int] = ..., start: _Optional[bytes] = ..., end: _Optional[bytes] = ..., backward: bool = ..., limit: _Optional[int] = ..., bytes_max: _Optional[int] = ..., count_only: bool = ..., key_names: _Optional[_Iterable[str]] = ..., projected: _Optional[_Iterable[str]] = ..., fetch: bool = ...) -> None: ...
+    search: VectorSearch
+    vector_dimensions: _containers.ScalarMap[str, int]
+    def __init__(self, index_id: _Optional[int] = ..., start: _Optional[bytes] = ..., end: _Optional[bytes] = ..., backward: bool = ..., limit: _Optional[int] = ..., bytes_max: _Optional[int] = ..., count_only: bool = ..., key_names: _Optional[_Iterable[str]] = ..., projected: _Optional[_Iterable[str]] = ..., fetch: bool = ..., search: _Optional[_Union[VectorSearch, _Mapping]] = ..., vector_dimensions: _Optional[_Mapping[str, int]] = ...) -> None: ...
+
+class VectorSearch(_message.Message):
+    __slots__ = ("attribute", "distance", "vector", "top_k", "below")
+    ATTRIBUTE_FIELD_NUMBER: _ClassVar[int]
+    DISTANCE_FIELD_NUMBER: _ClassVar[int]
+    VECTOR_FIELD_NUMBER: _ClassVar[int]
+    TOP_K_FIELD_NUMBER: _ClassVar[int]
+    BELOW_FIELD_NUMBER: _ClassVar[int]
+    attribute: str
+    distance: str
+    vector: bytes
+    top_k: int
+    below: float
+    def __init__(self, attribute: _Optional[str] = ..., distance: _Optional[str] = ..., vector: _Optional[bytes] = ..., top_k: _Optional[int] = ..., below: _Optional[float] = ...) -> None: ...
+
+class VectorMatches(_message.Message):
+    __slots__ = ("distances", "items")
+    DISTANCES_FIELD_NUMBER: _ClassVar[int]
+    ITEMS_FIELD_NUMBER: _ClassVar[int]
+    distances: _containers.RepeatedScalarFieldContainer[float]
+    items: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, distances: _Optional[_Iterable[float]] = ..., items: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class Expiry(_message.Message):
     __slots__ = ("attribute", "now_s")
@@ -535,16 +568,18 @@ class RouterFrame(_message.Message):
     def __init__(self, hello: _Optional[_Union[RouterHello, _Mapping]] = ..., operations: _Optional[_Iterable[_Union[Operation, _Mapping]]] = ..., catalog_version: _Optional[int] = ..., is_encrypting: bool = ...) -> None: ...
 
 class IndexUnits(_message.Message):
-    __slots__ = ("index_id", "units", "ring_hash", "key_json")
+    __slots__ = ("index_id", "units", "ring_hash", "key_json", "vector_bytes")
     INDEX_ID_FIELD_NUMBER: _ClassVar[int]
     UNITS_FIELD_NUMBER: _ClassVar[int]
     RING_HASH_FIELD_NUMBER: _ClassVar[int]
     KEY_JSON_FIELD_NUMBER: _ClassVar[int]
+    VECTOR_BYTES_FIELD_NUMBER: _ClassVar[int]
     index_id: int
     units: int
     ring_hash: bytes
     key_json: bytes
-    def __init__(self, index_id: _Optional[int] = ..., units: _Optional[int] = ..., ring_hash: _Optional[bytes] = ..., key_json: _Optional[bytes] = ...) -> None: ...
+    vector_bytes: int
+    def __init__(self, index_id: _Optional[int] = ..., units: _Optional[int] = ..., ring_hash: _Optional[bytes] = ..., key_json: _Optional[bytes] = ..., vector_bytes: _Optional[int] = ...) -> None: ...
 
 class Result(_message.Message):
     __slots__ = ("id", "status", "item", "message", "leader", "old_size", "new_size", "index_units", "collection_bytes", "count", "scanned", "bytes_read", "fetched_units", "last_key")

@@ -14,7 +14,7 @@ from types import MappingProxyType
 from wire import catalog_pb2
 
 # The highest level that this program supports. A program that reports no level is at level 0.
-LEVEL = 10
+LEVEL = 11
 
 # Each constant below is the first level that allows what its comment describes.
 # Transactions: their operations (TRANSACT to READ_COLOCATED), log entries and stored records.
@@ -70,6 +70,9 @@ HELD_FOLLOWERS_LEVEL = 10
 # A recovery of the catalog skips partition ids.
 SKIPPED_PARTITION_IDS_LEVEL = 10
 
+# Vector indexes: their definitions, entries and searches.
+VECTORS_LEVEL = 11
+
 # The level that each CatalogCommand requires. An older catalog replica would ignore an unknown command and diverge.
 # `set_level` requires none, because it is proposed only when every process supports the new level.
 COMMAND_LEVELS: Mapping[str, int] = MappingProxyType(
@@ -87,7 +90,7 @@ SHARED_APPENDS_LEVEL = 2
 
 # The storage format of each level (node.storage.identity). A program refuses a data folder whose format it cannot read.
 STORAGE_FORMATS: Mapping[int, int] = MappingProxyType(
-    {0: 5, 1: 6, 2: 7, 3: 8, 4: 9, 5: 10, 6: 11, 7: 12, 8: 13, 9: 14, 10: 15}
+    {0: 5, 1: 6, 2: 7, 3: 8, 4: 9, 5: 10, 6: 11, 7: 12, 8: 13, 9: 14, 10: 15, 11: 16}
 )
 
 
@@ -100,6 +103,8 @@ def is_command_allowed(command: catalog_pb2.CatalogCommand, level: int) -> bool:
     """Whether every process of a cluster at `level` understands the command."""
     if command.tune.tunable in (catalog_pb2.STREAM_DELAY_MS, catalog_pb2.STREAM_RETENTION_MS):
         return level >= STREAMS_LEVEL
+    if any(index.HasField("vector") for index in (*command.create_table.indexes, *command.change_table.add_indexes)):
+        return level >= VECTORS_LEVEL
     if command.create_table.HasField("global_table") or command.change_table.HasField("global_table"):
         return level >= REGIONS_LEVEL
     if command.reset.kept or command.reset.has_one_router:

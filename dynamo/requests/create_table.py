@@ -30,6 +30,7 @@ from dynamo.requests.indexes import (
 )
 from dynamo.requests.resource_policy import canonical_policy
 from dynamo.requests.tags import check_tags
+from dynamo.requests.vector_indexes import parse_vector_indexes
 
 # Members that are stored with the table exactly as the client sent them.
 _SETTINGS: Final = ("BillingMode", "ProvisionedThroughput", "Tags", "TableClass", "DeletionProtectionEnabled")
@@ -100,7 +101,7 @@ def _parse_key_schema(body: dict[str, Any]) -> KeySchema:
         raise validation(SECOND_NOT_RANGE)
     definitions_of(body["AttributeDefinitions"])
     # Extra definitions are allowed only if there are indexes that could use them.
-    has_indexes = any(_INDEX_MEMBERS.keys() & body.keys())
+    has_indexes = any(_INDEX_MEMBERS.keys() & body.keys()) or "VectorIndexes" in body
     if len(names) != len(body["AttributeDefinitions"]) and not has_indexes:
         raise invalid_parameter(
             "Number of attributes in KeySchema does not exactly match number of attributes defined in "
@@ -122,7 +123,7 @@ _INDEX_MEMBERS: Final = {
 def _parse_indexes(body: dict[str, Any], key_schema: KeySchema, billing_mode: str) -> tuple[IndexRequest, ...]:
     defined = _defined_names(body)
     listed = [(kind, index) for member, kind in _INDEX_MEMBERS.items() for index in body.get(member, ())]
-    for member in _INDEX_MEMBERS:
+    for member in (*_INDEX_MEMBERS, "VectorIndexes"):
         if body.get(member) == []:
             raise invalid_parameter(f"List of {member} is empty")
     if "LocalSecondaryIndexes" in body and key_schema.sort is None:
@@ -134,16 +135,18 @@ def _parse_indexes(body: dict[str, Any], key_schema: KeySchema, billing_mode: st
             check_local_keys(index, key_schema, defined)
         else:
             check_global_keys(index, defined)
-    if listed:
-        _check_all_used(defined, key_schema, [index for _, index in listed])
-    _check_each(listed, billing_mode)
-    definitions = definitions_of(body["AttributeDefinitions"])
-    return tuple(index_request(kind, index, definitions) for kind, index in listed)
+    definitions, vector_members = definitions_of(body["AttributeDefinitions"]), body.get("VectorIndexes", ())
+    vector_indexes = parse_vector_indexes(vector_members, key_schema, definitions, billing_mode)
+    every = [*listed, *[(None, index) for index in vector_members]]
+    _check_all_used(defined, key_schema, [index for _, index in every])
+    _check_each(every, billing_mode)
+    return (*[index_request(kind, index, definitions) for kind, index in listed], *vector_indexes)
 
 
 def _check_all_used(defined: Sequence[str], key_schema: KeySchema, indexes: Sequence[dict[str, Any]]) -> None:
     used = [*key_schema.names]
-    used += [element["AttributeName"] for index in indexes for element in index["KeySchema"]]
+    for index in indexes:
+        used += [element["AttributeName"] for element in index.get("KeySchema") or index.get("SearchSchema", ())]
     used = list(dict.fromkeys(used))
     if any(name not in used for name in defined):
         raise invalid_parameter(
@@ -152,8 +155,8 @@ def _check_all_used(defined: Sequence[str], key_schema: KeySchema, indexes: Sequ
         )
 
 
-def _check_each(listed: Sequence[tuple[IndexKind, dict[str, Any]]], billing_mode: str) -> None:
-    """Check each index's projection, throughput and name, and then the limits on indexes per table."""
+def _check_each(listed: Sequence[tuple[IndexKind | None, dict[str, Any]]], billing_mode: str) -> None:
+    """Check each index's projection, throughput and name, then the table's limits. A vector index has no kind."""
     names: set[str] = set()
     for kind, index in listed:
         check_projection(index["Projection"])
@@ -188,8 +191,6 @@ def _check_stream(stream: dict[str, Any]) -> None:
 
 def refuse_unsupported(body: dict[str, Any]) -> None:
     """Raise ValidationException if a CreateTable request asks for a feature that Trizone does not support."""
-    if "VectorIndexes" in body:
-        raise unsupported("Vector indexes")
     for member in _MULTI_ACCOUNT_MEMBERS:
         if member in body:
             raise unsupported(f"Multi-account global tables ({member})")

@@ -92,6 +92,9 @@ LENGTH_MIN: Final[dict[tuple[str, str], int]] = {
 # violation. Each operation's pattern captures the path and the rule.
 REPORTED_WITHOUT_VALUE: Final[dict[str, re.Pattern[str]]] = {
     "Query": re.compile("Value '.*' at '(limit|indexName)' (failed to satisfy constraint: Member must have .*)"),
+    "SearchVectors": re.compile(
+        "Value '.*' at '(searchVector|indexName|topK)' (failed to satisfy constraint: Member must have .*)"
+    ),
     "BatchGetItem": re.compile(
         r"Value '.*' at '(requestItems(?:\..*\.member\.keys)?)' (failed to satisfy constraint: Member must have .*)",
         re.DOTALL,
@@ -108,6 +111,9 @@ PATTERN_IN_PYTHON: Final[dict[str, str]] = {
 
 # These operations report an invalid table name before other errors, and an empty name as shorter than 3 characters.
 NAMING_OPERATIONS: Final = frozenset({"CreateTable"})
+
+# These operations reject a null member with a SerializationException. The others treat it as absent.
+NULL_REJECTING_OPERATIONS: Final = frozenset({"SearchVectors"})
 
 # These operations report a missing TableName before other errors, as "The parameter 'TableName' is required ...".
 TABLE_NAME_FIRST_OPERATIONS: Final = frozenset(

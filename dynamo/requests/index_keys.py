@@ -1,4 +1,4 @@
-"""Validates the attributes of a written item against the keys of the table's indexes.
+"""Validates the attributes of a written item against the keys and vectors of the table's indexes.
 
 The router checks complete items, and the leader checks the result of an update. A key attribute may be missing, but if
 present it must be valid for every index that uses it. As observed on DynamoDB, a wrong type is reported before an empty
@@ -45,10 +45,13 @@ def check_updated_index_keys(
 
 
 def _first_fault(indexes: Iterable[IndexDefinition], item: Item) -> _InvalidKey | None:
+    """Return the invalid key to report. Raises ValidationException at once for a value that a vector index rejects."""
     found: list[_InvalidKey] = []
     for index in indexes:
         if index.state is IndexState.DELETING:
             continue
+        if index.vector is not None and (problem := index.vector.problem_in(item)):
+            raise validation(f"One or more parameter values were invalid. {problem} IndexName: {index.name}")
         fault = index.fault_in(item)
         if fault is not None:
             found.append((index, *fault))

@@ -14,6 +14,7 @@ from dynamo.errors import DynamoError, invalid_parameter, validation
 from dynamo.indexes import IndexKind
 from dynamo.keys import KeyAttribute, KeySchema, KeyType
 from dynamo.limits import INDEX_KEY_ATTRIBUTES_MAX, PROJECTED_ATTRIBUTES_MAX
+from dynamo.vectors import VectorDefinition
 
 # Maps each attribute name in AttributeDefinitions to its type.
 Definitions = Mapping[str, KeyType]
@@ -34,6 +35,7 @@ class IndexRequest:
     projection: str  # ALL, KEYS_ONLY or INCLUDE
     included: tuple[str, ...]
     settings: dict[str, Any]
+    vector: VectorDefinition | None = None
 
 
 def definitions_of(listed: Sequence[Mapping[str, Any]]) -> Definitions:

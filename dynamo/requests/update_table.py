@@ -1,4 +1,4 @@
-"""The checks of UpdateTable that need only the request: required, conflicting and unsupported members.
+"""The checks of UpdateTable that need only the request: required and conflicting members.
 
 Invariant: messages and their order are DynamoDB's (from the dynalite test suite and public probes of the service).
 """
@@ -10,7 +10,6 @@ from typing import Any, Final
 
 from dynamo.errors import DynamoError, invalid_parameter, limit_exceeded, validation
 from dynamo.requests import throughput
-from dynamo.requests.create_table import unsupported
 from dynamo.requests.encryption import requested_key
 
 _ACTIONS: Final = ("Update", "Create", "Delete")
@@ -64,8 +63,11 @@ def check_update_table(body: Mapping[str, Any]) -> None:
             "Only ENABLED and DISABLED settings replication are supported for a Regional Table."
         )
     requested_key(body.get("SSESpecification", {}))
-    if body.get("VectorIndexUpdates"):
-        raise unsupported("Vector indexes")
+    for update in body.get("VectorIndexUpdates", ()):
+        if not update:
+            raise invalid_parameter("One of VectorIndexUpdate.Create, VectorIndexUpdate.Delete must not be null")
+        if len(update) > 1:
+            raise invalid_parameter("Only one vector index action is allowed per VectorIndexUpdate object")
 
 
 def action_of(update: Mapping[str, Any]) -> tuple[str, dict[str, Any]]:
@@ -75,7 +77,7 @@ def action_of(update: Mapping[str, Any]) -> tuple[str, dict[str, Any]]:
 
 def online_actions(body: Mapping[str, Any]) -> int:
     """Return the number of indexes that the request creates or deletes."""
-    updates = body.get("GlobalSecondaryIndexUpdates", ())
+    updates = [*body.get("GlobalSecondaryIndexUpdates", ()), *body.get("VectorIndexUpdates", ())]
     return sum("Create" in update or "Delete" in update for update in updates)
 
 

@@ -12,12 +12,13 @@ from dataclasses import replace
 from functools import cache
 from typing import Any, Final
 
-from dynamo.errors import validation
+from dynamo.errors import serialization, validation
 from dynamo.json_types import structure_error
 from dynamo.requests.constraints import violation_error, violations
 from dynamo.requests.create_table import refuse_unsupported
 from dynamo.requests.differences import (
     NAMING_OPERATIONS,
+    NULL_REJECTING_OPERATIONS,
     REPORTED_WITHOUT_VALUE,
     RESOURCE_ARN_FIRST_OPERATIONS,
     TABLE_NAME_FIRST_OPERATIONS,
@@ -90,6 +91,10 @@ class RequestValidator:
         if body is None:
             raise structure_error(body, self._shape.name, is_element=False)
         request: dict[str, Any] = read(self._shape, body)
+        if self.operation in NULL_REJECTING_OPERATIONS and isinstance(body, dict):
+            for name in self._rules:
+                if name in body and body[name] is None:
+                    raise serialization(f"The member {name} must not be null")
         self._check_table_name(request)
         if "GlobalTableSourceArn" in request:
             # Such a request has no key schema. Report the unsupported feature rather than the missing schema.

@@ -31,6 +31,8 @@ def for_tests(
     # A single router can save rarely, because its reports include its own unsaved counts.
     if len(settings.routers) == 1 and not (has_timing or adds_dax or settings.dax.nodes):
         capacity = capacity.model_copy(update={"save_interval_ms": LONE_ROUTER_SAVE_INTERVAL_MS})
+    # An added vector index becomes active as soon as it is built.
+    waits = {"creating_ms", "backfilling_ms"} - (settings.vectors.model_fields_set if is_users_file else set())
     return settings.model_copy(
         update={
             "nodes": tuple(node.model_copy(update={"data": ""}) for node in settings.nodes),
@@ -38,6 +40,7 @@ def for_tests(
             "durability": settings.durability if has_durability else "os",
             "security": settings.security.model_copy(update={"root_key_file": root_key_file}),
             "capacity": capacity,
+            "vectors": settings.vectors.model_copy(update=dict.fromkeys(waits, 0)),
             "fault_injection": FaultInjectionSettings(enabled=True),
         }
     )

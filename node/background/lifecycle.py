@@ -12,12 +12,14 @@ from typing import Protocol
 
 from topology.catalog.encryption import is_encrypting
 from topology.placement.assignment import CATALOG_PARTITION
+from topology.settings.vectors import VectorSettings
 from wire import catalog_pb2, data_pb2, log_pb2
 
 # The catalog's leader stops waiting for a node or router that has not reported for this long. That is safe because a
 # router checks with the catalog's leader before it tells a client that a table does not exist.
 REPORT_TIMEOUT_S = 1.5
 _BEING_BUILT = frozenset((catalog_pb2.INDEX_CREATING, catalog_pb2.INDEX_BACKFILLING))
+_DEFAULT_VECTORS = VectorSettings()
 
 
 class AppliedState(Protocol):
@@ -186,6 +188,8 @@ class ReportBook:
     backfilled: set[tuple[int, int]] = field(default_factory=set)
     # By table or index id, the catalog version in which this leader first saw it being built.
     seen_at_version: dict[int, int] = field(default_factory=dict)
+    # By the id and state of a vector index, when this leader first saw the index in that state.
+    entered_at: dict[tuple[int, int], float] = field(default_factory=dict)
     # By partition, the latest replica set that its leaders have reported (node.background.move_steps).
     settled: dict[int, data_pb2.SettledReplicas] = field(default_factory=dict)
 
@@ -239,13 +243,18 @@ class ReportBook:
         for facts in (self.dropped, self.begun, self.backfilled):
             facts.intersection_update([fact for fact in facts if fact[0] in ids])
         self.seen_at_version = {known: version for known, version in self.seen_at_version.items() if known in ids}
+        self.entered_at = {known: at for known, at in self.entered_at.items() if known[0] in ids}
 
 
 def commands_for(
-    catalog: catalog_pb2.Catalog, unsettled: Iterable[catalog_pb2.Table], book: ReportBook, now: float
+    catalog: catalog_pb2.Catalog,
+    unsettled: Iterable[catalog_pb2.Table],
+    book: ReportBook,
+    now: float,
+    vectors: VectorSettings = _DEFAULT_VECTORS,
 ) -> list[catalog_pb2.CatalogCommand]:
     """Return the commands that the catalog's leader should propose next, in table order."""
-    readiness = _Readiness(catalog, book, now)
+    readiness = _Readiness(catalog, book, now, vectors)
     waited_for = set(catalog.retired_ids)
     commands: list[catalog_pb2.CatalogCommand] = []
     if dropped := [one for one in catalog.retired_ids if readiness.is_dropped(one)]:
@@ -263,7 +272,9 @@ def commands_for(
 class _Readiness:
     """Decides from the current reports which tables and indexes can advance to their next state."""
 
-    def __init__(self, catalog: catalog_pb2.Catalog, book: ReportBook, now: float) -> None:
+    def __init__(self, catalog: catalog_pb2.Catalog, book: ReportBook, now: float, vectors: VectorSettings) -> None:
+        self._now = now
+        self._vectors = vectors
         self._version = catalog.version
         self._partitions = [partition.id for partition in catalog.partitions if partition.id != CATALOG_PARTITION]
         self._book = book
@@ -309,6 +320,11 @@ class _Readiness:
         # Call this in every state, because the first call records the catalog version to wait for.
         is_served = self._is_served(index_id)
         is_creating = index.state == catalog_pb2.INDEX_CREATING
+        # An index without a name is a copy that encryption builds, whose states no client can see.
+        if index.name and index.HasField("vector"):
+            elapsed_s = self._now - self._book.entered_at.setdefault((index_id, index.state), self._now)
+            if 1000 * elapsed_s < (self._vectors.creating_ms if is_creating else self._vectors.backfilling_ms):
+                return
         if is_creating and self._everywhere(self._book.begun, index_id):
             yield _set_index_state(table_id, index_id, catalog_pb2.INDEX_BACKFILLING)
         elif not is_creating and is_served and self._everywhere(self._book.backfilled, index_id):

@@ -343,7 +343,7 @@ class TableDaemon:
             now = self._clock.monotonic()
             commands = list(split_commands(catalog, self._book.alive(now)))
             commands += granted_splits(catalog, self._book.alive(now))
-            commands += commands_for(catalog, self._unsettled, self._book, now)
+            commands += commands_for(catalog, self._unsettled, self._book, now, self._host.settings.vectors)
             self._book.drop_unknown_replicas(catalog)
             commands += replica_commands(catalog, self._book.settled)
             commands += self._streams.commands(self._book.alive(now))

@@ -15,6 +15,7 @@ from replication.messages import PeerMessage
 from topology.settings.capacity import CapacitySettings
 from topology.settings.cluster import MembershipSettings, StreamSettings
 from topology.settings.partitions import PartitionSettings, SplitSettings
+from topology.settings.vectors import VectorSettings
 
 
 class Links(Protocol):
@@ -86,6 +87,7 @@ class HostSettings:
     membership: MembershipSettings = field(default_factory=MembershipSettings)
     capacity: CapacitySettings = field(default_factory=CapacitySettings)
     splits: SplitSettings = field(default_factory=SplitSettings)
+    vectors: VectorSettings = field(default_factory=VectorSettings)
     partitions_max: int = PartitionSettings.model_fields["count_max"].default
     # The zone in which leaders are preferred, as in ClusterSettings.
     leaders_az: str = ""

@@ -29,6 +29,7 @@ from dynamo.json_pieces import loads_any_size
 from dynamo.limits import PAGE_BYTES_MAX
 from dynamo.records import RECORD_HEAD_BYTES, record_json, record_size
 from dynamo.values import Item, encode_item
+from dynamo.vectors import packed_item_size, split_entry
 from node.evaluation.cost import INLINE_WORK_MAX, expression_work, json_work
 from node.machine.history import History
 from node.machine.lineage import Lineage
@@ -78,6 +79,12 @@ class Page:
     last_key: bytes
 
 
+def logical_range(entries_id: int, request: data_pb2.RangeRead) -> tuple[bytes, bytes]:
+    """Return the logical keys at which a range read of a table or index starts and ends."""
+    end = keyspace.item_key(entries_id, request.end) if request.end else keyspace.table_range(entries_id)[1]
+    return keyspace.item_key(entries_id, request.start), end
+
+
 class RangeReader:
     """Reads one page of a range. Call `step` until `is_done`, then `page`.
 
@@ -92,17 +99,13 @@ class RangeReader:
         self._table_id = operation.table_id
         self._entries_id = request.index_id or operation.table_id
         self._has_pointers = bool(request.index_id)
-        self._start = keyspace.item_key(self._entries_id, request.start)
-        self._end = (
-            keyspace.item_key(self._entries_id, request.end)
-            if request.end
-            else keyspace.table_range(self._entries_id)[1]
-        )
+        self._start, self._end = logical_range(self._entries_id, request)
         self._backward = request.backward
         self._limit = request.limit
         # Enforce the page size limit even if the router requests more.
         self._bytes_max = min(request.bytes_max or PAGE_BYTES_MAX, PAGE_BYTES_MAX)
         self._keeps_items = not request.count_only
+        self._vector_dimensions = None if self._keeps_items else dict(request.vector_dimensions)
         self._key_names = request.key_names
         self._fetches = self._has_pointers and request.fetch
         self._projected = () if request.fetch or not request.index_id else tuple(request.projected)
@@ -119,6 +122,7 @@ class RangeReader:
         self._decodes = (
             self._defers_all
             or self._filter is not None
+            or bool(self._vector_dimensions)
             or (self._keeps_items and (self._projection is not None or bool(self._projected)))
         )
         # Records that wait for `evaluate`, in order.
@@ -128,6 +132,8 @@ class RangeReader:
         self._count = 0
         self._scanned = 0
         self._bytes_read = 0
+        # How much counting vectors as packed floats changes `_bytes_read`. It does not affect where the page ends.
+        self._packing_bytes = 0
         self._fetched_units = 0
         self._last_value = b""
         # The record whose key ends the page. `evaluate` extracts the key and clears this.
@@ -240,11 +246,13 @@ class RangeReader:
                 self._unparsed = b""
             self._filter_and_keep(record)
         if self._last_record:
-            item = loads_any_size(record_json(self._last_record))
+            item = loads_any_size(split_entry(self._last_record)[0])
             self._last_key, self._last_record = orjson.dumps({name: item[name] for name in self._key_names}), b""
 
     def _filter_and_keep(self, record: bytes) -> None:
         item = loads_any_size(record_json(record))
+        if self._vector_dimensions:
+            self._packing_bytes += packed_item_size(item, self._vector_dimensions) - record_size(record)
         shown = {name: item[name] for name in self._projected if name in item} if self._projected else item
         if self._filter is None or matches(self._filter, shown, self._bindings):
             self._count += 1
@@ -291,7 +299,7 @@ class RangeReader:
             b",".join(self._items),
             self._count,
             self._scanned,
-            self._bytes_read,
+            self._bytes_read + self._packing_bytes,
             self._fetched_units,
             self._last_key,
         )

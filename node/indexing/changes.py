@@ -7,16 +7,17 @@ collection sizes are stored with the item. Global index changes are addressed to
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from dynamo.capacity import index_write_units
-from dynamo.indexes import IndexDefinition, IndexKind, partition_end
+from dynamo.indexes import IndexDefinition, IndexKind, partition_end, vector_dimensions
 from dynamo.json_pieces import loads_any_size
 from dynamo.keys import partition_hash
-from dynamo.limits import ITEM_COLLECTION_BYTES_MAX
+from dynamo.limits import ITEM_COLLECTION_BYTES_MAX, VECTOR_REQUEST_BYTES_MIN
 from dynamo.records import encode_record, record_json, record_size
 from dynamo.values import Item, encode_item, item_size
+from dynamo.vectors import VectorDefinition, encode_entry, packed_item_size
 from wire import data_pb2, log_pb2
 
 # Maps a 16-byte ring hash to a partition id.
@@ -62,14 +63,18 @@ class Changes(NamedTuple):
     units: list[data_pb2.IndexUnits]
     # Like Effects.collection, but with the growth in bytes instead of the new size.
     collection: tuple[int, bytes, int] | None
+    # With vector indexes, the sizes of the old and new item for which the table is charged.
+    packed_sizes: tuple[int, int] | None = None
 
 
 class _Entry(NamedTuple):
     key: bytes
     projected: Item
     size: int
-    # The item's own record if the index projects all attributes, so that it is not encoded again for each index.
+    # The stored value, if it is already known. An index that projects all attributes reuses the item's own record.
     record: bytes = b""
+    # The packed vector, in a vector index. Comparing it ignores changes that are too small for a 32-bit float.
+    vector: bytes = b""
 
 
 def version_of(record: bytes | None) -> ItemVersion | None:
@@ -87,20 +92,21 @@ def collection_row(size: int) -> bytes:
 
 
 def changes_of_records(
-    indexes: Iterable[IndexDefinition], item_key: bytes, old: bytes | None, new: bytes | None
+    indexes: Sequence[IndexDefinition], item_key: bytes, old: bytes | None, new: bytes | None
 ) -> Changes:
     before = version_of(old)
     return changes_of(indexes, item_key, before, before if new is old else version_of(new))
 
 
 def changes_of(
-    indexes: Iterable[IndexDefinition], item_key: bytes, old: ItemVersion | None, new: ItemVersion | None
+    indexes: Sequence[IndexDefinition], item_key: bytes, old: ItemVersion | None, new: ItemVersion | None
 ) -> Changes:
     """Compute the changes to `indexes` when `old` becomes `new`. One of the two may be None, for no item."""
     local_writes: list[log_pb2.LocalWrite] = []
     changes: list[log_pb2.IndexChange] = []
     units: list[data_pb2.IndexUnits] = []
     sizes: IndexDefinition | None = None
+    packed_sizes: tuple[int, int] | None = None
     growth = (new.size if new is not None else 0) - (old.size if old is not None else 0)
     for index in indexes:
         if index.kind is IndexKind.COLLECTION_SIZES:
@@ -112,14 +118,17 @@ def changes_of(
             local_writes += _local_writes(index.index_id, item_key, before, after)
         else:
             changes += _global_changes(index.index_id, before, after)
-        if (taken := _units(before, after)) and (entry := after or before) is not None:
+        if index.vector is not None:
+            units += _vector_charges(index.index_id, before, after)
+            packed_sizes = packed_sizes or (_packed_size(old, indexes), _packed_size(new, indexes))
+        elif (taken := _units(before, after)) and (entry := after or before) is not None:
             units.append(_charged(index, entry, taken))
     if sizes is None:
-        return Changes(local_writes, changes, units, None)
+        return Changes(local_writes, changes, units, None, packed_sizes)
     version = new or old
     assert version is not None, "a write that neither finds nor leaves an item has no effects"
     key = item_key[: partition_end(sizes.table_key, version.item, item_key)]
-    return Changes(local_writes, changes, units, (sizes.index_id, key, growth))
+    return Changes(local_writes, changes, units, (sizes.index_id, key, growth), packed_sizes)
 
 
 def effects_of_changes(
@@ -158,10 +167,39 @@ def _entry(index: IndexDefinition, item_key: bytes, version: ItemVersion | None)
     key = index.entry_key(version.item, item_key)
     if key is None:
         return None
+    if index.vector is not None:
+        return _vector_entry(index, index.vector, key, version.item)
     if index.projected_names is None:
         return _Entry(key, version.item, version.size, version.record)
     projected = index.projected(version.item)
     return _Entry(key, projected, item_size(projected))
+
+
+def _vector_entry(index: IndexDefinition, vector: VectorDefinition, key: bytes, item: Item) -> _Entry | None:
+    packed = vector.packed(item)
+    if packed is None:
+        return None
+    projected = {name: value for name, value in index.projected(item).items() if name != vector.attribute}
+    record = encode_entry(projected, vector.attribute, packed)
+    return _Entry(key, projected, record_size(record), record, packed)
+
+
+def _packed_size(version: ItemVersion | None, indexes: Sequence[IndexDefinition]) -> int:
+    return 0 if version is None else packed_item_size(version.item, vector_dimensions(indexes))
+
+
+def _differ(before: _Entry, after: _Entry) -> bool:
+    return before.projected != after.projected or before.vector != after.vector
+
+
+def _vector_charges(index_id: int, before: _Entry | None, after: _Entry | None) -> Iterator[data_pb2.IndexUnits]:
+    """Charge for each entry that is added or deleted, or for the larger version of an entry that changes."""
+    entries = [entry for entry in (before, after) if entry is not None]
+    if before is not None and after is not None and before.key == after.key:
+        entries = [max(entries, key=lambda entry: entry.size)] if _differ(before, after) else []
+    for entry in entries:
+        size = max(VECTOR_REQUEST_BYTES_MIN, entry.size)
+        yield data_pb2.IndexUnits(index_id=index_id, ring_hash=partition_hash(entry.key), vector_bytes=size)
 
 
 def _units(before: _Entry | None, after: _Entry | None) -> int:
@@ -204,7 +242,7 @@ def _global_changes(index_id: int, before: _Entry | None, after: _Entry | None) 
     moves = before is not None and (after is None or before.key != after.key)
     if before is not None and moves:
         yield log_pb2.IndexChange(index_id=index_id, key=before.key, deleted=True)
-    if after is not None and (before is None or moves or before.projected != after.projected):
+    if after is not None and (before is None or moves or _differ(before, after)):
         yield _put(index_id, after)
 
 

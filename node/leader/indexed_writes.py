@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from dynamo.indexes import IndexDefinition, IndexKind
 from node.evaluation.writes import OK, Decision
 from node.indexing.changes import (
+    Changes,
     CollectionTooLarge,
     Effects,
     Locate,
@@ -64,13 +65,13 @@ def evaluate_indexed(
             sizes = [index for index in indexes if index.kind is IndexKind.COLLECTION_SIZES]
             collection = evaluator.changes(sizes, operation.key, old, old).collection if sizes else None
             decision.collection_bytes = 0 if collection is None else bytes_before(collection[0], collection[1])
+        if decision.old_size and (vectors := [index for index in indexes if index.vector is not None]):
+            _use_packed_sizes(decision, evaluator.changes(vectors, operation.key, old, old))
         return decision, None
+    changes = evaluator.changes(indexes, operation.key, old, decision.item)
+    _use_packed_sizes(decision, changes)
     try:
-        effects = effects_of_changes(
-            evaluator.changes(indexes, operation.key, old, decision.item),
-            locate=locate,
-            collection_bytes_before=bytes_before,
-        )
+        effects = effects_of_changes(changes, locate=locate, collection_bytes_before=bytes_before)
     except CollectionTooLarge:
         return Decision(data_pb2.COLLECTION_TOO_LARGE), None
     except CatalogUnknown:
@@ -82,6 +83,11 @@ def evaluate_indexed(
         _reported_collection_bytes(operation, effects),
     )
     return decision, effects
+
+
+def _use_packed_sizes(decision: Decision, changes: Changes) -> None:
+    if changes.packed_sizes is not None:
+        decision.old_size, decision.new_size = changes.packed_sizes
 
 
 def _throttled_indexes(

@@ -34,7 +34,7 @@ DEFAULT_METRICS_PORT: Final = 7201
 # The settings sections sent to a joining node. The others are for routers, and some contain secrets.
 _SHARED_SECTIONS: Final = {
     *("cluster", "nodes", "routers", "partitions", "replication", "durability", "storage", "timeouts", "limits"),
-    *("background", "membership", "streams", "security", "fault_injection", "logging", "capacity", "splits"),
+    *("background", "membership", "streams", "security", "fault_injection", "logging", "capacity", "splits", "vectors"),
 }
 
 

@@ -20,6 +20,7 @@ from dynamo.errors import DynamoError
 from node.base.interfaces import Compute
 from node.evaluation.range_pages import RangeReader, Rows, TableGone
 from node.evaluation.raw_pages import read_base_page, read_versioned_page
+from node.evaluation.search_pages import SearchReader
 from node.evaluation.split_ranges import is_moved
 from node.evaluation.stream_pages import read_page
 from node.evaluation.writes import Decision
@@ -53,7 +54,7 @@ class _Read:
         self.session = session
         self.operation = operation
         self.arrived_s = arrived_s
-        self.reader: RangeReader | None = None
+        self.reader: RangeReader | SearchReader | None = None
         # The exception that the evaluation in the thread raised.
         self.error: Exception | None = None
 
@@ -189,7 +190,9 @@ class RangeSlices:
                 read.session.respond(operation.id, data_pb2.OK, base.SerializeToString())
             return
         reader = read.reader
-        if reader is None:
+        if reader is None and operation.range.HasField("search"):
+            reader = read.reader = SearchReader(read.rows, operation)
+        elif reader is None:
             reader = read.reader = RangeReader(read.rows, read.operation, self._monotonic)
         if read.error is not None:
             raise read.error

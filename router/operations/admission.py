@@ -18,6 +18,7 @@ from dynamo.limits import (
     BATCH_GET_KEYS_MAX,
     ITEM_BYTES_MAX,
     PAGE_BYTES_MAX,
+    SEARCH_RESPONSE_BYTES_MAX,
     TRANSACTION_BYTES_MAX,
 )
 from router import limits
@@ -28,7 +29,7 @@ from runtime.memory import LARGE_BYTES_MIN, MemoryBudget
 LARGE_READS: Final = frozenset(
     (
         *("BatchExecuteStatement", "BatchGetItem", "ExecuteStatement", "ExecuteTransaction", "Query", "Scan"),
-        *("GetRecords", "TransactGetItems"),
+        *("GetRecords", "SearchVectors", "TransactGetItems"),
     )
 )
 # For transactions, which can read up to 4 MB: the request member that lists the actions.
@@ -180,6 +181,8 @@ def _max_response_bytes(name: str, request: dict[str, Any]) -> int:
     """Return the largest response that DynamoDB allows, as the estimate until a real one has been measured."""
     if name in _TRANSACTION_READS:
         return min(TRANSACTION_BYTES_MAX, len(request[_TRANSACTION_READS[name]]) * ITEM_BYTES_MAX)
+    if name == "SearchVectors":
+        return min(SEARCH_RESPONSE_BYTES_MAX, int(request["TopK"]) * ITEM_BYTES_MAX)
     if name != "BatchGetItem":
         return PAGE_BYTES_MAX
     keys = sum(len(table_keys["Keys"]) for table_keys in request.get("RequestItems", {}).values()) or BATCH_GET_KEYS_MAX

@@ -19,6 +19,7 @@ from router.routing.port import SubmitPort
 from router.transactions.outcome import TransactionOutcome
 from runtime.clock import Clock
 from topology.catalog.tables import TableInfo
+from topology.settings.vectors import VectorSettings
 from wire import data_pb2
 
 
@@ -154,6 +155,7 @@ class Services:
     # Run a transaction (router.transactions). They take the actions, a token (writes only) and an outcome callback.
     write_together: WriteTogether
     read_together: ReadTogether
+    search_bytes_max: int = VectorSettings().search_bytes_max
     # Whether a Kinesis endpoint is configured.
     has_kinesis: bool = False
     # Starts a feature's task by name (services.jobs.task_runner). None if this process runs no tasks.

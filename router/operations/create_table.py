@@ -23,10 +23,11 @@ from router.operations.index_messages import index_messages, key_message
 from router.operations.resource_policy import new_policy
 from router.operations.stream_specification import new_stream, stream_settings
 from router.operations.table_description import LAST_ON_DEMAND_MS, describe
-from router.operations.tables import locate_table
+from router.operations.tables import locate_table, require_level
 from router.operations.tasks import run_as_task
 from topology.catalog.tables import SYSTEM_REGION, TableInfo, TablesByName
 from wire import catalog_pb2 as pb
+from wire.levels import VECTORS_LEVEL
 
 # The limit for the cluster's internal tables. The setting `limits.tables_max` applies only to clients' tables.
 _INTERNAL_TABLES_MAX: Final = 100
@@ -58,6 +59,8 @@ def submit_creation(services: Services, call: Call, command: pb.CreateTable) -> 
 
 def create_command(services: Services, call: Call, wanted: CreateTableRequest, uuid: str) -> pb.CreateTable:
     """Build the catalog command for a parsed CreateTable request."""
+    if any(index.vector is not None for index in wanted.indexes):
+        require_level(services, call, VECTORS_LEVEL, "Vector indexes")
     schema = wanted.key_schema
     now_ms = services.clock.wall_ms()
     settings = dict(wanted.settings)

@@ -9,6 +9,7 @@ import orjson
 from dynamo.indexes import IndexKind
 from dynamo.keys import KeyAttribute
 from dynamo.requests.indexes import IndexRequest
+from dynamo.vectors import VectorDefinition
 from wire import catalog_pb2 as pb
 
 _KEY_TYPES = {"S": pb.KEY_S, "N": pb.KEY_N, "B": pb.KEY_B}
@@ -30,6 +31,17 @@ def index_message(index: IndexRequest) -> pb.Index:
         projection=_PROJECTIONS[index.projection],
         included=index.included,
         settings_json=orjson.dumps(index.settings),
+        vector=None if index.vector is None else _vector_message(index.vector),
+    )
+
+
+def _vector_message(vector: VectorDefinition) -> pb.VectorIndex:
+    return pb.VectorIndex(
+        attribute=vector.attribute,
+        dimensions=vector.dimensions,
+        distance=vector.distance,
+        schema=[key_message(attribute) for attribute in vector.schema],
+        hash_name=vector.hash_name,
     )
 
 

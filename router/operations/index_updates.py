@@ -1,4 +1,4 @@
-"""Validates and plans the GlobalSecondaryIndexUpdates of UpdateTable. One index is created or deleted at a time."""
+"""Validates and plans UpdateTable's changes to global and vector indexes. One index is created or deleted at a time."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from dynamo.errors import (
     resource_not_found,
     validation,
 )
-from dynamo.indexes import IndexDefinition, IndexKind, IndexState
-from dynamo.limits import CAPACITY_UNITS_MAX, GLOBAL_INDEXES_MAX
+from dynamo.indexes import IndexDefinition, IndexKind, IndexState, vector_dimensions
+from dynamo.limits import CAPACITY_UNITS_MAX, GLOBAL_INDEXES_MAX, VECTOR_INDEXES_MAX
 from dynamo.requests import throughput
 from dynamo.requests.indexes import (
     Definitions,
@@ -25,6 +25,7 @@ from dynamo.requests.indexes import (
     index_request,
 )
 from dynamo.requests.update_table import action_of, online_actions, online_index_limit
+from dynamo.requests.vector_indexes import parse_vector_indexes
 from router.operations.change_table import TableChange
 from router.operations.index_messages import index_message
 from router.operations.table_description import index_settings, warm_throughput
@@ -48,20 +49,27 @@ def plan_index_updates(
         if action == "Create":
             _create(table, member, body, mode, now_ms, change)
         elif action == "Delete":
-            _delete(table, member["IndexName"], change)
+            _delete(table, _global_index(table, member["IndexName"], "delete"), change)
         else:
             _update(table, member, mode, was_on_demand, now_ms, change)
+    for update in body.get("VectorIndexUpdates", ()):
+        action, member = action_of(update)
+        if action == "Create":
+            _create_vector_index(table, member, body, mode, change)
+        elif (index := table.index(member["IndexName"])) is not None and index.vector is not None:
+            _delete(table, index, change)
+        else:
+            raise _index_not_found(table, member["IndexName"])
 
 
 def _create(
     table: TableInfo, member: Mapping[str, Any], body: Mapping[str, Any], mode: str, now_ms: int, change: TableChange
 ) -> None:
     name = member["IndexName"]
-    if any(index.state is not IndexState.ACTIVE for index in table.indexes):
-        raise online_index_limit()
-    if table.index(name) is not None:
-        raise validation("Attempting to create an index which already exists")
-    definitions = _definitions(table, body, name)
+    _check_can_add(table, name)
+    if not body.get("AttributeDefinitions"):
+        raise invalid_parameter(f"AttributeDefinitions is not specified for index: {name}")
+    definitions = _definitions(table, body)
     check_global_keys(member, list(definitions))
     check_projection(member["Projection"])
     _check_new_throughput(member, mode)
@@ -69,29 +77,67 @@ def _create(
         raise limit_exceeded(
             f"Subscriber limit exceeded: GlobalSecondaryIndex count exceeds the per-table limit of {GLOBAL_INDEXES_MAX}"
         )
-    present = [index_settings(index).get("Projection", {}) for index in table.indexes]
-    check_projected_sum([*present, member["Projection"]])
+    _check_projected_sum(table, member)
     wanted = index_request(IndexKind.GLOBAL, member, definitions)
     if mode != throughput.PAY_PER_REQUEST:
         wanted.settings[PROVISIONED_SINCE_MS] = now_ms
     change.add_indexes.append(index_message(wanted))
 
 
-def _definitions(table: TableInfo, body: Mapping[str, Any], name: str) -> Definitions:
+def _create_vector_index(
+    table: TableInfo, member: Mapping[str, Any], body: Mapping[str, Any], mode: str, change: TableChange
+) -> None:
+    name, attribute = member["IndexName"], member["VectorAttribute"]["AttributeName"]
+    if (known := table.index(name)) is not None and known.state in (IndexState.CREATING, IndexState.BACKFILLING):
+        # DynamoDB's message also has two spaces.
+        raise resource_in_use(f"{IN_USE}Index is being created.  Table: {table.name} Index: {name}")
+    _check_can_add(table, name)
+    (wanted,) = parse_vector_indexes([member], table.key_schema, _definitions(table, body), mode)
+    _check_not_redefined(table, {attribute: member["Dimensions"]})
+    if len(table.vector_indexes) >= VECTOR_INDEXES_MAX:
+        raise limit_exceeded(
+            "Subscriber limit exceeded: Number of vector secondary indexes exceeds per-table limit of "
+            f"{VECTOR_INDEXES_MAX}"
+        )
+    _check_projected_sum(table, member)
+    change.add_indexes.append(index_message(wanted))
+
+
+def _check_can_add(table: TableInfo, name: str) -> None:
+    if any(index.state is not IndexState.ACTIVE for index in table.indexes):
+        raise online_index_limit()
+    if table.index(name) is not None:
+        raise validation("Attempting to create an index which already exists")
+
+
+def _check_projected_sum(table: TableInfo, added: Mapping[str, Any]) -> None:
+    present = [index_settings(index).get("Projection", {}) for index in table.indexes]
+    check_projected_sum([*present, added["Projection"]])
+
+
+def _definitions(table: TableInfo, body: Mapping[str, Any]) -> Definitions:
     """Parse AttributeDefinitions. A changed type is ignored for a table key, and rejected for an index key."""
-    if not body.get("AttributeDefinitions"):
-        raise invalid_parameter(f"AttributeDefinitions is not specified for index: {name}")
     own = {attribute.name: attribute.type for attribute in table.key_schema.attributes}
-    wanted = {key: own.get(key, kind) for key, kind in definitions_of(body["AttributeDefinitions"]).items()}
-    known = {key.name: key.type for index in table.indexes for key in (*index.partition, *index.sort)}
-    for attribute, kind in wanted.items():
-        if known.get(attribute, kind) != kind:
+    wanted = {key: own.get(key, kind) for key, kind in definitions_of(body.get("AttributeDefinitions", ())).items()}
+    _check_not_redefined(table, wanted)
+    return wanted
+
+
+def _check_not_redefined(table: TableInfo, wanted: Mapping[str, str | int]) -> None:
+    """Check attributes against the table's. `wanted` has the type of each scalar and the dimensions of each vector."""
+    known: dict[str, str | int] = {**table.attribute_types, **vector_dimensions(table.indexes)}
+    for name, kind in wanted.items():
+        if known.get(name, kind) != kind:
             raise invalid_parameter(
                 "Attributes cannot be redefined. Please check that your attribute has the same type as previously "
-                f"defined. Existing schema: Schema:[SchemaElement: key{{{attribute}:{known[attribute]}:HASH}}] "
-                f"New schema: Schema:[SchemaElement: key{{{attribute}:{kind}:HASH}}]"
+                f"defined. Existing schema: {_schema_text(name, known[name])} New schema: {_schema_text(name, kind)}"
             )
-    return wanted
+
+
+def _schema_text(name: str, kind: str | int) -> str:
+    if isinstance(kind, int):
+        return f"VectorIndexSchema:[VectorAttribute: key{{{name}:L:{kind}}}]"
+    return f"Schema:[SchemaElement: key{{{name}:{kind}:HASH}}]"
 
 
 def _check_new_throughput(member: Mapping[str, Any], mode: str) -> None:
@@ -110,8 +156,8 @@ def _check_new_throughput(member: Mapping[str, Any], mode: str) -> None:
     throughput.check_initial_warm(member.get("WarmThroughput"), provisioned, mode, name)
 
 
-def _delete(table: TableInfo, name: str, change: TableChange) -> None:
-    index = _global_index(table, name, "delete")
+def _delete(table: TableInfo, index: IndexDefinition, change: TableChange) -> None:
+    name = index.name
     if index.state is IndexState.DELETING:
         raise resource_in_use(f"{IN_USE}Index is being deleted. Table: {table.name} Index: {name}")
     if index.state is IndexState.CREATING:
@@ -164,7 +210,7 @@ def _global_index(table: TableInfo, name: str, verb: str) -> IndexDefinition:
     index = table.index(name)
     if index is None:
         raise _index_not_found(table, name)
-    if index.kind is not IndexKind.GLOBAL:
+    if index not in table.global_indexes:
         raise validation(f"Cannot {verb} an index that is not a GlobalSecondaryIndex: {name}")
     return index
 

@@ -46,6 +46,7 @@ _PARTS: Final = {
     b"PutItem": (_ITEM_MARKS, b""),
     b"Query": (_ALL_MARKS, b""),
     b"Scan": (_ALL_MARKS, b""),
+    b"SearchVectors": (_ALL_MARKS, b""),
     b"TransactGetItems": (_ITEM_MARKS, b""),
     b"TransactWriteItems": (_TRANSACTION_MARKS, b""),
     b"UpdateItem": (_ALL_MARKS, b""),

@@ -24,7 +24,7 @@ class Consumed:
     A transaction doubles the units of the table, but not those of its indexes.
     """
 
-    __slots__ = ("_transactional", "global_units", "local_units", "read_units", "table_units")
+    __slots__ = ("_transactional", "global_units", "local_units", "read_units", "table_units", "vector_bytes")
 
     def __init__(self, *, transactional: bool = False) -> None:
         self._transactional = transactional
@@ -33,6 +33,7 @@ class Consumed:
         self.table_units = 0.0
         self.local_units: dict[str, float] = {}
         self.global_units: dict[str, float] = {}
+        self.vector_bytes: dict[str, float] = {}
 
     def add_write(self, table: TableInfo, result: data_pb2.Result) -> None:
         """Add the units for one write. A write whose condition failed also consumes capacity."""
@@ -42,6 +43,8 @@ class Consumed:
             # An index that has since been deleted is not charged.
             if index is not None and taken.units:
                 self.add_index(index, taken.units)
+            elif index is not None and taken.vector_bytes:
+                self.vector_bytes[index.name] = self.vector_bytes.get(index.name, 0.0) + taken.vector_bytes
 
     def add_read(self, size_bytes: int) -> None:
         """Add the units for one item read in a transaction. `size_bytes` is 0 if the item does not exist."""
@@ -68,7 +71,7 @@ class Consumed:
         if self._transactional:
             kind = "ReadCapacityUnits" if self.read_units else "WriteCapacityUnits"
         return consumed_capacity_json(
-            mode, table_name, self.table_units, self.local_units, self.global_units, kind=kind
+            mode, table_name, self.table_units, self.local_units, self.global_units, self.vector_bytes, kind=kind
         )
 
 

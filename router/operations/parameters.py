@@ -30,7 +30,13 @@ from dynamo.wording import TwoWordings, newer_text
 from topology.catalog.tables import TableInfo
 
 _VALUE_PARAMETERS: Final = frozenset(
-    {"ConditionExpression", "UpdateExpression", "FilterExpression", "KeyConditionExpression"}
+    {
+        "ConditionExpression",
+        "UpdateExpression",
+        "FilterExpression",
+        "KeyConditionExpression",
+        "SearchConditionExpression",
+    }
 )
 
 

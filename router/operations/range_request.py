@@ -10,6 +10,7 @@ from typing import Any
 
 import orjson
 
+from dynamo.errors import validation
 from dynamo.expressions import Condition, Projection, check_substitutions_size, parse_condition, parse_projection
 from dynamo.limits import EXPRESSION_SUBSTITUTIONS_BYTES_MAX
 from dynamo.queries.expressions import read_expressions
@@ -20,9 +21,10 @@ from dynamo.queries.legacy import Translated, translate_attributes_to_get, trans
 from dynamo.queries.selection import check_consistent_read, check_select, projection_heads, select_attributes
 from dynamo.queries.start_keys import canonical_start_key
 from dynamo.values import Item
-from router.operations.call import Call
+from router.operations.call import Call, operation_of
 from router.operations.parameters import canonical_values
 from router.operations.range_pages import RangePlan, find_index
+from router.operations.tables import denied
 from topology.catalog.tables import TableInfo
 
 
@@ -114,6 +116,10 @@ class RangeRequest:
             return table_layout(table.key_schema)
         layout = index_layout(index)
         check_consistent_read(layout, bool(self.request.get("ConsistentRead")))
+        if index.vector is not None:
+            # Only DynamoDB's message for Query ends with a period.
+            text = "operation not supported on this index type"
+            raise denied(call, validation(f"Query {text}." if operation_of(call) == "Query" else f"Scan {text}"))
         return layout
 
     def plan(self, table: TableInfo, layout: KeyLayout, *, filters_keys: bool, backward: bool = False) -> RangePlan:

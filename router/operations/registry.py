@@ -32,6 +32,7 @@ from router.operations.large import LargeCalls, has_long_text, has_much_to_parse
 from router.operations.put_item import put_item
 from router.operations.query import query
 from router.operations.scan import scan
+from router.operations.search_vectors import search_vectors
 from router.operations.statements import batch_execute_statement, execute_statement, execute_transaction
 from router.operations.statements.running import InnerCall
 from router.operations.streams import STREAM_OPERATIONS
@@ -64,6 +65,7 @@ _RUNS: Final[dict[str, Run]] = {
     "PutItem": put_item,
     "Query": query,
     "Scan": scan,
+    "SearchVectors": search_vectors,
     "TransactGetItems": transact_get_items,
     "TransactWriteItems": transact_write_items,
     "UpdateItem": update_item,

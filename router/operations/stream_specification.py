@@ -14,17 +14,16 @@ from router import limits
 from router.operations.call import Call, NeedsCatalog, Services
 from router.operations.change_table import TableChange
 from router.operations.index_updates import IN_USE
-from router.operations.tables import denied
+from router.operations.tables import require_level
 from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
-from wire.levels import STREAMS_LEVEL, needs_finished_upgrade
+from wire.levels import STREAMS_LEVEL
 
 
 def new_stream(services: Services, call: Call, table_name: str, view_type: str, consumer: str = "") -> pb.Stream:
     """Build a stream for a catalog command. Raises LimitExceededException, or ValidationException during an upgrade."""
     streams = services.copy.streams
-    if services.copy.level < STREAMS_LEVEL:
-        raise denied(call, validation(needs_finished_upgrade("Streams")))
+    require_level(services, call, STREAMS_LEVEL, "Streams")
     if len(streams) >= limits.STREAMS_MAX:
         raise limit_exceeded(
             f"Subscriber limit exceeded: There is a limit of {limits.STREAMS_MAX} streams, including disabled "

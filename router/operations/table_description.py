@@ -10,6 +10,7 @@ from dynamo.arns import table_arn
 from dynamo.indexes import IndexDefinition, IndexKind, IndexState
 from dynamo.requests.throughput import PAY_PER_REQUEST, PROVISIONED, initial_warm
 from dynamo.requests.update_table import SETTINGS_REPLICATION
+from dynamo.requests.vector_indexes import vector_members
 from dynamo.streams.names import stream_arn
 from router.operations.call import Counts, ItemCounts
 from router.operations.replicas.descriptions import describe_regions
@@ -33,6 +34,7 @@ _OMITTED_WHEN_DELETED = frozenset(
         "WarmThroughput",
         "LocalSecondaryIndexes",
         "GlobalSecondaryIndexes",
+        "VectorIndexes",
     }
 )
 
@@ -134,10 +136,7 @@ def index_settings(index: IndexDefinition) -> dict[str, Any]:
 
 
 def _attribute_definitions(table: TableInfo) -> list[dict[str, str]]:
-    attributes = {attribute.name: attribute.type for attribute in table.key_schema.attributes}
-    for index in table.indexes:
-        attributes |= {attribute.name: attribute.type for attribute in (*index.partition, *index.sort)}
-    return [{"AttributeName": name, "AttributeType": kind} for name, kind in sorted(attributes.items())]
+    return [{"AttributeName": name, "AttributeType": kind} for name, kind in sorted(table.attribute_types.items())]
 
 
 def _throughput(settings: dict[str, Any], now_ms: int) -> dict[str, Any]:
@@ -161,11 +160,13 @@ def _add_indexes(description: dict[str, Any], table: TableInfo, mode: str, now_m
     indexes = [_global_index(table, index, mode, now_ms, status) for index in table.global_indexes]
     if indexes:
         description["GlobalSecondaryIndexes"] = indexes
+    if table.vector_indexes:
+        description["VectorIndexes"] = [_index(table, index) | _status(table, index) for index in table.vector_indexes]
 
 
 def _add_counts(description: dict[str, Any], table: TableInfo, counts: Counts) -> None:
     ids = {index.name: index.index_id for index in table.indexes}
-    for member in ("LocalSecondaryIndexes", "GlobalSecondaryIndexes"):
+    for member in ("LocalSecondaryIndexes", "GlobalSecondaryIndexes", "VectorIndexes"):
         for shown in description.get(member, ()):
             counted = counts.get(ids[shown["IndexName"]], _NOTHING)
             shown |= {"IndexSizeBytes": counted.size_bytes, "ItemCount": counted.items}
@@ -174,25 +175,30 @@ def _add_counts(description: dict[str, Any], table: TableInfo, counts: Counts) -
 def _index(table: TableInfo, index: IndexDefinition) -> dict[str, Any]:
     partition = (table.key_schema.partition,) if index.kind is IndexKind.LOCAL else index.partition
     roles = [("HASH", partition), ("RANGE", index.sort)]
+    keys = [
+        {"AttributeName": attribute.name, "KeyType": role} for role, attributes in roles for attribute in attributes
+    ]
     return {
         "IndexName": index.name,
-        "KeySchema": [
-            {"AttributeName": attribute.name, "KeyType": role} for role, attributes in roles for attribute in attributes
-        ],
+        **({"KeySchema": keys} if index.vector is None else vector_members(index.vector)),
         "Projection": index_settings(index).get("Projection", {"ProjectionType": "ALL"}),
         "IndexArn": f"{table_arn(table.region, table.name)}/index/{index.name}",
     }
+
+
+def _status(table: TableInfo, index: IndexDefinition) -> dict[str, Any]:
+    shown: dict[str, Any] = {"IndexStatus": _SHOWN_STATES[index.state]}
+    # An index that was created together with its table never reports Backfilling.
+    if table.state == ACTIVE and index.state in (IndexState.CREATING, IndexState.BACKFILLING):
+        shown["Backfilling"] = index.state is IndexState.BACKFILLING
+    return shown
 
 
 def _global_index(
     table: TableInfo, index: IndexDefinition, mode: str, now_ms: int, status: str | None
 ) -> dict[str, Any]:
     settings = index_settings(index)
-    shown = _index(table, index)
-    shown["IndexStatus"] = _SHOWN_STATES[index.state]
-    # An index that was created together with its table never reports Backfilling.
-    if table.state == ACTIVE and index.state in (IndexState.CREATING, IndexState.BACKFILLING):
-        shown["Backfilling"] = index.state is IndexState.BACKFILLING
+    shown = _index(table, index) | _status(table, index)
     shown["ProvisionedThroughput"] = _throughput(settings, now_ms)
     if settings.get("OnDemandThroughput"):
         shown["OnDemandThroughput"] = settings["OnDemandThroughput"]

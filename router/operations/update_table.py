@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import orjson
 
-from dynamo.errors import DynamoError, invalid_parameter, resource_in_use, validation
+from dynamo.errors import DynamoError, invalid_parameter, resource_in_use
 from dynamo.indexes import IndexState
 from dynamo.requests import throughput
 from dynamo.requests.update_table import SETTINGS_REPLICATION, check_update_table, online_actions
@@ -29,11 +29,11 @@ from router.operations.table_description import (
     index_settings,
     warm_throughput,
 )
-from router.operations.tables import denied
+from router.operations.tables import require_level
 from router.operations.tasks import run_as_task
 from router.operations.throughput_changes import PROVISIONED_SINCE_MS, with_other_mode, with_throughput, with_warm
 from topology.catalog.tables import TableInfo
-from wire.levels import REGIONS_LEVEL, needs_finished_upgrade
+from wire.levels import REGIONS_LEVEL, VECTORS_LEVEL
 
 # The task that handles SSESpecification. The task "UpdateTable" handles ReplicaUpdates.
 UPDATE_ENCRYPTION: Final = "UpdateTable.SSESpecification"
@@ -48,13 +48,14 @@ def update_table(services: Services, call: Call, request: dict[str, Any]) -> Non
     """Validate and apply an UpdateTable request. Respond once this router's catalog copy shows the change."""
     check_update_table(request)
     if "ReplicaUpdates" in request:
-        if services.copy.level < REGIONS_LEVEL:
-            raise denied(call, validation(needs_finished_upgrade("Global tables")))
+        require_level(services, call, REGIONS_LEVEL, "Global tables")
         run_as_task("UpdateTable", services, call, request)
         return
     if request.get("SSESpecification"):
         run_as_task(UPDATE_ENCRYPTION, services, call, request)
         return
+    if request.get("VectorIndexUpdates"):
+        require_level(services, call, VECTORS_LEVEL, "Vector indexes")
     clock = services.clock
 
     def plan(table: TableInfo) -> TableChange:
@@ -81,6 +82,8 @@ def plan_update(table: TableInfo, request: dict[str, Any], now_ms: int) -> Table
     settings = dict(table.settings)
     change = TableChange()
     if "BillingMode" in request or "ProvisionedThroughput" in request:
+        if table.vector_indexes and mode != throughput.PAY_PER_REQUEST:
+            raise invalid_parameter("Tables with vector indexes must be in PAY_PER_REQUEST mode")
         _check_settled(table)
         settings = _with_billing(settings, request, was_on_demand, now_ms)
     if request.get("OnDemandThroughput"):

@@ -240,7 +240,7 @@ def wait_active(client: Any, name: str) -> dict[str, Any]:
     def look() -> bool:
         nonlocal table
         table = client.describe_table(TableName=name)["Table"]
-        indexes = table.get("GlobalSecondaryIndexes", [])
+        indexes = [*table.get("GlobalSecondaryIndexes", ()), *table.get("VectorIndexes", ())]
         return table["TableStatus"] == "ACTIVE" and all(index["IndexStatus"] == "ACTIVE" for index in indexes)
 
     settled(look, True, timeout_s=ACTIVE_TIMEOUT_S)

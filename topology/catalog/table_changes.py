@@ -255,7 +255,7 @@ def _is_valid_index(index: pb.Index) -> bool:
         return not index.name
     if not index.name or index.projection not in _PROJECTIONS:
         return False
-    if not all(_is_key(attribute) for attribute in (*index.partition_keys, *index.sort_keys)):
+    if not all(_is_key(attribute) for attribute in (*index.partition_keys, *index.sort_keys, *index.vector.schema)):
         return False
     partition_count, sort_count = len(index.partition_keys), len(index.sort_keys)
     if index.kind == pb.INDEX_LOCAL:

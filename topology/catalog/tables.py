@@ -13,7 +13,8 @@ from typing import Any, Final, Literal
 import orjson
 
 from dynamo.indexes import IndexDefinition, IndexKind, IndexState
-from dynamo.keys import KeyAttribute, KeySchema
+from dynamo.keys import KeyAttribute, KeySchema, KeyType
+from dynamo.vectors import VectorDefinition
 from wire import catalog_pb2 as pb
 
 CREATING: Final = pb.TABLE_CREATING
@@ -72,7 +73,18 @@ class TableInfo:
 
     @property
     def global_indexes(self) -> tuple[IndexDefinition, ...]:
-        return tuple(index for index in self.indexes if index.kind is IndexKind.GLOBAL)
+        """The global secondary indexes. Vector indexes have the same kind, but are not included."""
+        return tuple(index for index in self.indexes if index.kind is IndexKind.GLOBAL and index.vector is None)
+
+    @property
+    def vector_indexes(self) -> tuple[IndexDefinition, ...]:
+        return tuple(index for index in self.indexes if index.vector is not None)
+
+    @property
+    def attribute_types(self) -> dict[str, KeyType]:
+        """The table's AttributeDefinitions, as types by name."""
+        indexed = [attribute for index in self.indexes for attribute in index.defined_attributes]
+        return {attribute.name: attribute.type for attribute in (*self.key_schema.attributes, *indexed)}
 
     def index(self, name: str) -> IndexDefinition | None:
         """Return the index with this name, whatever its state, or None."""
@@ -226,7 +238,13 @@ def definition_of(index: pb.Index, table_key: KeySchema) -> IndexDefinition:
         settings_json=index.settings_json,
         hash_key=index.hash_key,
         keeps_ring_hash=index.keeps_ring_hash,
+        vector=_vector(index.vector) if index.HasField("vector") else None,
     )
+
+
+def _vector(vector: pb.VectorIndex) -> VectorDefinition:
+    schema = tuple(_key(attribute) for attribute in vector.schema)
+    return VectorDefinition(vector.attribute, vector.dimensions, vector.distance, schema, vector.hash_name)
 
 
 def _key(attribute: pb.KeyAttribute) -> KeyAttribute:

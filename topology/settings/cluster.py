@@ -35,6 +35,7 @@ from topology.settings.partitions import PartitionSettings, SplitSettings
 from topology.settings.regions import OtherRegion, RegionSettings
 from topology.settings.security import KmsSettings, PrivateLink, SecuritySettings
 from topology.settings.values import Section
+from topology.settings.vectors import VectorSettings
 from topology.settings.yaml_lines import Document, InvalidFile, Path, Problem, parse
 
 MIB = 1024 * 1024
@@ -239,6 +240,7 @@ class ClusterSettings(Section):
     private_links: Annotated[tuple[PrivateLink, ...], Field(max_length=64)] = ()
     dax: DaxSettings = DaxSettings()
     capacity: CapacitySettings = CapacitySettings()
+    vectors: VectorSettings = VectorSettings()
     dynamodb_local: DynamoDbLocalSettings = DynamoDbLocalSettings()
     fault_injection: FaultInjectionSettings = FaultInjectionSettings()
     logging: LoggingSettings = LoggingSettings()
@@ -248,6 +250,7 @@ class ClusterSettings(Section):
         """Omit the newer sections that are at their defaults. During an upgrade, older versions would reject them."""
         newer = ["streams", "functions", "failure_destinations", "kinesis", "archive", "s3", "regions", "membership"]
         newer += ["security", "kms", "private_links", "dax", "capacity", "dynamodb_local", "splits", "account_id"]
+        newer += ["vectors"]
         unused = [name for name in newer if getattr(self, name) == ClusterSettings.model_fields[name].default]
         return {name: part for name, part in serialize(self).items() if name not in unused}
 

@@ -84,6 +84,8 @@ def plan_select(bound: BoundStatement, select: Select, table: TableInfo, *, sing
         index = table.index(select.index)
         if index is None:
             raise validation(NO_SUCH_INDEX)
+        if index.vector is not None:
+            raise validation("Scan operation not supported on this index type")
     return plan_reads(
         select,
         bound.values,

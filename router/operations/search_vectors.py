@@ -1,0 +1,166 @@
+"""SearchVectors: examines the entries of a vector index page by page, in key order, and keeps the best matches.
+
+Invariant: the pages cover the key range without gaps or overlaps, whichever partition or replica serves each of them.
+An item has only one possible key in that range, so a split, move or failover can neither repeat nor skip it.
+"""
+
+from __future__ import annotations
+
+import math
+from operator import itemgetter
+from typing import Any, Final
+
+import orjson
+
+from dynamo.errors import validation
+from dynamo.expressions import check_substitutions_size
+from dynamo.indexes import IndexDefinition, IndexState
+from dynamo.limits import SEARCH_RESPONSE_BYTES_MAX, VECTOR_REQUEST_BYTES_MIN
+from dynamo.queries.searches import SEARCH_CONDITION, Search, parse_search, search_range
+from router.capacity.gate import Metered
+from router.operations.call import Call, Services
+from router.operations.items import failure_error, result_error
+from router.operations.metering import CAPACITY_MODES
+from router.operations.parameters import ParameterNames, canonical_values
+from router.operations.tables import denied, find_active
+from router.routing.partition_map import RangeSlice
+from router.routing.pending import Failure
+from topology.catalog.tables import TableInfo
+from wire import data_pb2
+
+_PARAMETERS: Final = ParameterNames(("ProjectionExpression", SEARCH_CONDITION), ())
+# Toward the size limit, each entry counts as at least this large, because small entries take time too.
+_ENTRY_BYTES_MIN: Final = 1024
+
+
+def search_vectors(services: Services, call: Call, request: dict[str, Any]) -> None:
+    """Validate a SearchVectors request and start its reads. The response is sent after the last page."""
+    _PARAMETERS.check_combination(request)
+    values = canonical_values(request)
+    check_substitutions_size(request.get("ExpressionAttributeNames"), values)
+    search = parse_search(request, values)
+    table = find_active(services, call, request["TableName"])
+    if table is None:
+        raise denied(call)
+    name = request["IndexName"]
+    index = table.index(name)
+    if index is None or index.vector is None or index.state in (IndexState.CREATING, IndexState.DELETING):
+        raise denied(call, validation(f"The table does not have the specified index: {name}"))
+    if index.state is IndexState.BACKFILLING:
+        raise denied(call, validation(f"Cannot search backfilling vector index: {name}"))
+    _SearchRun(services, call, request, search, table, index).begin()
+
+
+class _PagePending(Metered):
+    __slots__ = ("part", "run")
+
+    def __init__(self, run: _SearchRun, index_id: int, part: RangeSlice) -> None:
+        super().__init__(data_pb2.RANGE_EVENTUAL, part.partition, index_id)
+        # Changes to an index reach the partition's leader first, and its followers one commit later.
+        self.prefers_leader = True
+        self.run = run
+        self.part = part
+
+    def complete(self, result: data_pb2.Result) -> None:
+        self.run.services.run_guarded(self.run.call, lambda: self.run.received(self, result))
+
+    def give_up(self, failure: Failure) -> None:
+        if failure is Failure.MOVED:
+            self.run.continue_at(self.part.start)
+        else:
+            self.run.call.fail(failure_error(failure))
+
+
+class _SearchRun:
+    """One search in flight. It reads one page at a time, which leaves the other cores to other requests."""
+
+    def __init__(
+        self,
+        services: Services,
+        call: Call,
+        request: dict[str, Any],
+        search: Search,
+        table: TableInfo,
+        index: IndexDefinition,
+    ) -> None:
+        assert index.vector is not None
+        self.services, self.call = services, call
+        self._table, self._index = table, index
+        self._wants_capacity = request.get("ReturnConsumedCapacity") in CAPACITY_MODES
+        self._range = search_range(search, index)
+        self._search = data_pb2.VectorSearch(
+            attribute=index.vector.attribute,
+            distance=index.vector.distance,
+            vector=search.vector,
+            top_k=request["TopK"],
+            below=math.inf,
+        )
+        projection, names = request.get("ProjectionExpression"), request.get("ExpressionAttributeNames")
+        self._expressions = orjson.dumps({"projection": projection, "names": names, "conditions": search.conditions})
+        # The distance and item JSON of the best matches so far, best first.
+        self._best: list[tuple[float, bytes]] = []
+        self._entries_read = self._bytes_read = 0
+
+    def begin(self) -> None:
+        self.continue_at(self._range.start)
+
+    def continue_at(self, start: bytes) -> None:
+        self.services.port.submit(self._page_at(start))
+
+    def _page_at(self, start: bytes) -> _PagePending:
+        partition_map = self.services.copy.partition_map
+        assert partition_map is not None, "a table and the map come from the same catalog"
+        part = partition_map.slices(start, self._range.end)[0]
+        pending = _PagePending(self, self._index.index_id, part)
+        pending.range = data_pb2.RangeRead(start=part.start, end=part.end, search=self._search)
+        pending.expressions = self._expressions
+        return pending
+
+    def received(self, pending: _PagePending, result: data_pb2.Result) -> None:
+        """Add a page, and then request the next one or respond. Raises DynamoError."""
+        if result.status == data_pb2.TABLE_GONE and (not self.call.catalog_confirmed or self._has_table_changed()):
+            # The index was deleted, or replaced because its table is being encrypted.
+            self.services.retry(self.call)
+            return
+        if result.status != data_pb2.OK:
+            raise result_error(result)
+        self._count(result)
+        found, top_k = data_pb2.VectorMatches.FromString(result.item), self._search.top_k
+        # The sort is stable, so equal scores stay in key order.
+        self._best = sorted([*self._best, *zip(found.distances, found.items, strict=True)], key=itemgetter(0))[:top_k]
+        if len(self._best) == top_k:
+            self._search.below = self._best[-1][0]
+        if result.last_key:
+            self.continue_at(result.last_key + b"\x00")
+        elif pending.part.end != self._range.end:
+            self.continue_at(pending.part.end)
+        else:
+            self._respond()
+
+    def _has_table_changed(self) -> bool:
+        return self.services.copy.tables.by_id.get(self._table.table_id) is not self._table
+
+    def _count(self, page: data_pb2.Result) -> None:
+        self._entries_read += page.scanned
+        self._bytes_read += page.bytes_read
+        bytes_max = self.services.search_bytes_max
+        if max(self._bytes_read, self._entries_read * _ENTRY_BYTES_MIN) > bytes_max:
+            raise validation(
+                f"The search of index {self._index.name} exceeds Trizone's limit of {bytes_max} bytes or "
+                f"{bytes_max // _ENTRY_BYTES_MIN} vectors. Spread the vectors over more values of a HASH attribute, "
+                "project fewer attributes, or raise vectors.search_bytes_max in cluster.yaml"
+            )
+
+    def _respond(self) -> None:
+        if sum(len(item) for _, item in self._best) > SEARCH_RESPONSE_BYTES_MAX:
+            raise validation(
+                f"The search results exceed the limit of {SEARCH_RESPONSE_BYTES_MAX >> 20} MB. "
+                "Use a smaller TopK or a ProjectionExpression"
+            )
+        sign = -1.0 if self._search.distance == "DOT_PRODUCT" else 1.0
+        results = [{"Item": orjson.Fragment(item), "Score": sign * distance} for distance, item in self._best]
+        consumed = {"VectorSearchRequestBytes": float(max(VECTOR_REQUEST_BYTES_MIN, self._bytes_read))}
+        if (notes := self.call.subject.notes) is not None:
+            notes.items_read += self._entries_read
+        capacity = {"ConsumedCapacity": consumed} if self._wants_capacity else {}
+        self.call.succeed(orjson.dumps({**capacity, "SearchResults": results}))
