@@ -47,6 +47,12 @@ def _single(scope: Scope, request: Json) -> Iterator[Requirement]:
     return _native(scope, scope.operation, request, item_keys.request_keys(request))
 
 
+def _search(scope: Scope, request: Json) -> Iterator[Requirement]:
+    """As in DynamoDB, a search has no condition keys for partition keys, attributes or Select."""
+    arn = scope.target(request["TableName"]).arn_of(request["IndexName"])
+    yield Requirement(scope.action, arn, partial(item_keys.request_keys, request), uses_items=True)
+
+
 def _transaction(scope: Scope, request: Json) -> Iterator[Requirement]:
     shared = item_keys.request_keys(request, scope.operation)
     for members in request["TransactItems"]:
@@ -200,6 +206,7 @@ def _attributes_of(statement: Statement) -> Iterator[str]:
 
 RULES: Final[dict[str, Rule]] = {
     **dict.fromkeys(SINGLE_TABLE_OPERATIONS, _single),
+    "SearchVectors": _search,
     "BatchGetItem": _batch,
     "BatchWriteItem": _batch,
     "TransactGetItems": _transaction,

@@ -1,0 +1,59 @@
+"""The permissions of SearchVectors."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+from access_bench import THINGS, Json, allow, authorize, change_table, deny, recorded, stored, user
+
+from access.least_privilege import needs_of, policy_for
+
+pytestmark = pytest.mark.unit
+
+ACTION, INDEX = "dynamodb:SearchVectors", f"{THINGS}/index/near"
+SEARCH = {
+    "TableName": "things",
+    "IndexName": "near",
+    "SearchVector": [{"N": "1"}],
+    "TopK": 1,
+    "ProjectionExpression": "pk",
+    "SearchConditionExpression": "pk = :a",
+    "ExpressionAttributeValues": {":a": {"S": "a"}},
+}
+
+
+@pytest.fixture
+def bench(store_bench: Any) -> Any:
+    store_bench.add_table("things", "pk S")
+    return store_bench
+
+
+@pytest.mark.parametrize(
+    ("statement", "is_allowed"),
+    [
+        (allow(ACTION, INDEX), True),
+        (allow(ACTION, [THINGS, f"{THINGS}/index/other"]), False),
+        (allow(["dynamodb:Query", "dynamodb:Scan"]), False),
+        *((allow(Null={f"dynamodb:{key}": "false"}), False) for key in ("LeadingKeys", "Attributes", "Select")),
+    ],
+)
+def test_a_search_needs_its_own_action_on_the_index(bench: Any, statement: Json, is_allowed: bool) -> None:
+    assert (not authorize(bench, user(statement), "SearchVectors", SEARCH)) is is_allowed
+
+
+def test_the_policy_and_key_of_the_table_apply_to_a_search(bench: Any) -> None:
+    change_table(bench, ResourcePolicy=stored(allow(ACTION, INDEX)))
+    assert not authorize(bench, user(), "SearchVectors", SEARCH)
+    change_table(bench, ResourcePolicy=stored(deny(ACTION, INDEX)))
+    assert "explicit deny" in authorize(bench, user(allow()), "SearchVectors", SEARCH)
+    change_table(bench, key_arn="arn:aws:kms:us-east-1:000000000000:key/own")
+    assert "kms:Decrypt" in authorize(bench, user(allow(ACTION)), "SearchVectors", SEARCH)
+
+
+def test_a_recorded_search_gets_its_own_statement_without_conditions(bench: Any) -> None:
+    needs = recorded(bench, "PutItem", {"TableName": "things", "Item": {"pk": {"S": "a"}}})
+    needs += recorded(bench, "SearchVectors", SEARCH)
+    put, search = policy_for(needs_of({"Needs": needs}), leading_keys=True, attributes=True)["Statement"]
+    assert "Condition" in put
+    assert search == allow([ACTION], [INDEX])
