@@ -15,6 +15,7 @@ from dynamo.limits import NUMBER_DIGITS_MAX, NUMBER_EXPONENT_MAX, NUMBER_EXPONEN
 from dynamo.wording import TwoWordings
 
 _SYNTAX: Final = re.compile(r"([+-]?)([0-9]*)(?:\.([0-9]*))?(?:[eE]([+-]?[0-9]+))?")
+_CANONICAL_FRACTION: Final = re.compile(r"-?(?:0|[1-9][0-9]*)\.[0-9]*[1-9]")
 
 # Enough precision to add any two canonical numbers exactly, because their digits span at most 126 + 130 + 38 places.
 _EXACT: Final = Context(prec=NUMBER_EXPONENT_MAX - NUMBER_EXPONENT_MIN + NUMBER_DIGITS_MAX + 2)
@@ -42,6 +43,9 @@ def normalize(text: str) -> str:
     """
     # Fast path for plain integers. isascii is needed because isdigit also accepts the digits of other scripts.
     if text.isdigit() and text.isascii() and len(text) <= NUMBER_DIGITS_MAX and (text[0] != "0" or text == "0"):
+        return text
+    # Fast path for fractions, of which one vector has thousands.
+    if len(text) <= NUMBER_DIGITS_MAX and _CANONICAL_FRACTION.fullmatch(text):
         return text
     return _normalize_any(text)
 
