@@ -1,17 +1,15 @@
 """Limitations of individual operations for the API support page. Maintained by hand and tested with real requests.
 
 Used by scripts.generate_api_support and by the test of docs/reference/api_support.md. Invariant: an operation without a
-remark supports every request parameter. The parameters that belong to an unsupported feature are looked up in AWS's
-service model, including nested parameters.
+remark supports every request parameter.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from collections.abc import Mapping
+from typing import Final
 
 from dynamo.requests import operation_names
-from dynamo.requests.model import Shape, input_shape
 
 GROUPS: Final[Mapping[str, tuple[str, ...]]] = {
     "Items": (
@@ -44,11 +42,11 @@ GROUPS: Final[Mapping[str, tuple[str, ...]]] = {
 }
 
 # Request members that need an unsupported feature, each with a value that causes the rejection.
-_REJECTED_EVERYWHERE: Final[Mapping[str, Any]] = {
-    "GlobalTableSourceArn": "arn:aws:dynamodb:eu-west-1:000000000000:table/source",
-}
-_REJECTED_BY: Final[Mapping[str, Mapping[str, Any]]] = {
-    "CreateTable": {"GlobalTableSettingsReplicationMode": "ENABLED"}
+REJECTED_PARAMETERS: Final[Mapping[str, Mapping[str, str]]] = {
+    "CreateTable": {
+        "GlobalTableSourceArn": "arn:aws:dynamodb:eu-west-1:000000000000:table/source",
+        "GlobalTableSettingsReplicationMode": "ENABLED",
+    }
 }
 
 _THROTTLED: Final = "Capacity limits are enforced while [throttling](../guides/capacity.md) is on."
@@ -73,21 +71,6 @@ REMARKS: Final[Mapping[str, str]] = {
         "128 KiB, and the output's `S3KeyPrefix` to 900 bytes."
     ),
 }
-
-
-def rejected_parameters(operation: str) -> dict[str, Any]:
-    """The dotted path of each parameter that the operation rejects, with a value that causes the rejection."""
-    return dict(_rejected_in(input_shape(operation))) | dict(_REJECTED_BY.get(operation, {}))
-
-
-def _rejected_in(shape: Shape, path: str = "") -> Iterator[tuple[str, Any]]:
-    if shape.element is not None:
-        yield from _rejected_in(shape.element, path)
-    for member in shape.members:
-        if member.name in _REJECTED_EVERYWHERE:
-            yield path + member.name, _REJECTED_EVERYWHERE[member.name]
-        else:
-            yield from _rejected_in(member.shape, f"{path}{member.name}.")
 
 
 def all_operations() -> frozenset[str]:

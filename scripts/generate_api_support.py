@@ -8,17 +8,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Literal
 
 from dax.control.endpoint import HANDLERS
 from dax.control.refusals import ADVICE
-from scripts.api_remarks import GROUPS, REMARKS, all_operations, rejected_parameters
+from scripts.api_remarks import GROUPS, REJECTED_PARAMETERS, REMARKS, all_operations
 from server.features import OPERATIONS
 from services.auto_scaling.endpoint import HANDLERS as SCALING_HANDLERS
 from services.cloudwatch.endpoint import HANDLERS as CLOUDWATCH_HANDLERS
 
 PAGE = Path(__file__).resolve().parent.parent / "docs" / "reference" / "api_support.md"
-State = Literal["yes", "partly", "not yet"]
 
 _HEAD = """\
 # API support
@@ -32,7 +30,6 @@ smaller differences in behaviour, and the limits that apply to many operations. 
 |---|---|
 | yes | The operation supports every parameter of the API. |
 | partly | The operation has the listed limitations. A rejected parameter causes a ValidationException that names it. |
-| not yet | The request fails with an UnknownOperationException that names the operation. |
 """
 _CLOUDWATCH_HEAD = """
 ## CloudWatch
@@ -82,26 +79,23 @@ _DAX_REMARKS = {
 }
 
 
-def state_of(operation: str) -> State:
-    if operation not in OPERATIONS.runs:
-        return "not yet"
-    return "partly" if _missing(operation) else "yes"
-
-
 def page() -> str:
-    """Return the page's text. Raises ValueError unless GROUPS lists every operation of the API exactly once."""
+    """Return the page's text. Raises ValueError unless every operation is served, and listed once in GROUPS."""
     grouped = [name for names in GROUPS.values() for name in names]
     if sorted(grouped) != sorted(all_operations()):
         raise ValueError(f"list each operation once in scripts.api_remarks.GROUPS: {all_operations() ^ set(grouped)}")
-    counts = [f"{state}: {sum(state_of(name) == state for name in grouped)}" for state in ("yes", "partly", "not yet")]
-    return "\n".join([_HEAD, f"The API has {len(grouped)} operations ({', '.join(counts)}).", *_tables()]) + "\n"
+    if unserved := all_operations() - OPERATIONS.runs.keys():
+        raise ValueError(f"routers do not serve these operations: {unserved}")
+    limited = sum(bool(_missing(name)) for name in grouped)
+    summary = f"Trizone supports all {len(grouped)} operations of the API, {limited} of them with limitations."
+    return "\n".join([_HEAD, summary, *_tables()]) + "\n"
 
 
 def _tables() -> Iterator[str]:
     for title, names in GROUPS.items():
         yield f"\n## {title}\n\n| Operation | Supported | Limitations |\n|---|---|---|"
         for name in names:
-            yield f"| {name} | {state_of(name)} | {_missing(name)} |"
+            yield f"| {name} | {'partly' if _missing(name) else 'yes'} | {_missing(name)} |"
     yield _CLOUDWATCH_HEAD
     for name in CLOUDWATCH_HANDLERS:
         yield f"| {name} | partly | {_CLOUDWATCH_REMARKS[name]} |"
@@ -117,13 +111,9 @@ def _tables() -> Iterator[str]:
 
 
 def _missing(operation: str) -> str:
-    rejected = ", ".join(_parameter(path) for path in rejected_parameters(operation))
+    rejected = ", ".join(f"`{name}`" for name in REJECTED_PARAMETERS.get(operation, ()))
     parts = (REMARKS.get(operation), rejected and f"Rejected parameters: {rejected}.")
     return " ".join(part for part in parts if part)
-
-
-def _parameter(path: str) -> str:
-    return " in ".join(f"`{name}`" for name in reversed(path.split(".")))
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ import orjson
 from access.callers import UNRESTRICTED, Caller
 from dynamo.errors import DynamoError, internal_server_error, serialization, unknown_operation
 from dynamo.json_pieces import loads as loads_in_pieces
-from dynamo.requests import RequestValidator, operation_names, validator_for
+from dynamo.requests import RequestValidator, validator_for
 from router import limits
 from router.operations.admission import LARGE_READS, Admission
 from router.operations.batch_get import batch_get_item
@@ -318,14 +318,7 @@ class Operations:
     def _unknown(self, target: bytes) -> DynamoError:
         if target in self._gated:
             return DynamoError("UnknownOperationException", needs_finished_upgrade(self._gated[target].name))
-        prefix, dot, name = target.decode("latin-1").rpartition(".")
-        # Echo the name only if it is a real DynamoDB operation.
-        known: frozenset[str] = frozenset()
-        if prefix + dot == TARGET_PREFIX:
-            known = operation_names()
-        elif prefix + dot == STREAMS_TARGET_PREFIX:
-            known = operation_names("dynamodbstreams")
-        return unknown_operation(name if name in known else "")
+        return unknown_operation("")
 
     def retry(self, call: Call) -> None:
         """Run the call again after a strong catalog read."""

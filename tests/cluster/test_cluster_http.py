@@ -100,13 +100,8 @@ def test_error_types_carry_their_name_space(http: HttpConnection) -> None:
     assert (unreadable.status, unreadable.error[0]) == (400, "SerializationException")
 
 
-def test_operations_not_built_yet_say_so_by_name(http: HttpConnection) -> None:
-    unbuilt = sorted(_operation_names() - OPERATIONS.runs.keys())
-    assert "SearchVectors" in unbuilt
-    for name in unbuilt:
-        answer = http.call(name, {})
-        assert (answer.status, answer.error[0]) == (400, "UnknownOperationException"), name
-        assert name in answer.error[1]
+def test_every_operation_of_boto3_is_served() -> None:
+    assert _operation_names() <= OPERATIONS.runs.keys()
 
 
 def _operation_names() -> set[str]:

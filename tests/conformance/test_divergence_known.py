@@ -27,20 +27,6 @@ def _trizone_itself(request: pytest.FixtureRequest) -> None:
         pytest.skip("these are the differences of Trizone, not of another endpoint")
 
 
-# --- not supported ----------------------------------------------------------------------------------------------------
-
-NOT_BUILT = ["SearchVectors"]
-
-
-@pytest.mark.parametrize("operation", NOT_BUILT)
-def test_an_operation_that_is_not_built_is_unknown_by_its_name(client: Any, operation: str) -> None:
-    method = next(name for name, found in client.meta.method_to_api_mapping.items() if found == operation)
-    assert refusal(getattr(client, method)) == (
-        "UnknownOperationException",
-        f"The operation {operation} is not supported by this version of Trizone",
-    )
-
-
 # --- off by default ---------------------------------------------------------------------------------------------------
 
 

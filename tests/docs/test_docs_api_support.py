@@ -4,19 +4,17 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Iterator
 from typing import Any
 
 import boto3
 import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
+from vector_requests import numbers, vector_index
 
-from scripts.api_remarks import all_operations, rejected_parameters
-from scripts.generate_api_support import state_of
+from scripts.api_remarks import REJECTED_PARAMETERS, all_operations
 from server.features import FEATURES
 from testbed.harness.cluster import LocalCluster
-from testbed.harness.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 
@@ -35,15 +33,16 @@ TTL = {"Enabled": True, "AttributeName": "expires"}
 PUT = {"PutRequest": {"Item": KEY}}
 # One request for each operation that is served; the order is that of a table's life.
 REQUESTS: dict[str, dict[str, Any]] = {
-    "CreateTable": NAMED | KEYS,
+    "CreateTable": NAMED | KEYS | {"VectorIndexes": [vector_index("near")]},
     "DescribeTable": NAMED,
     "ListTables": {},
     "PutItem": NAMED | {"Item": KEY},
     "GetItem": NAMED | {"Key": KEY, "ConsistentRead": True},
-    "UpdateItem": NAMED | {"Key": KEY, "UpdateExpression": "SET v = pk"},
+    "UpdateItem": NAMED | {"Key": KEY, "UpdateExpression": "SET w = pk"},
     "DeleteItem": NAMED | {"Key": KEY},
     "Query": NAMED | {"KeyConditionExpression": "pk = :a", "ExpressionAttributeValues": {":a": {"S": "a"}}},
     "Scan": NAMED,
+    "SearchVectors": NAMED | {"IndexName": "near", "SearchVector": numbers(1, 2), "TopK": 1},
     "BatchGetItem": {"RequestItems": {TABLE: {"Keys": [KEY]}}},
     "BatchWriteItem": {"RequestItems": {TABLE: [PUT]}},
     "ExecuteStatement": {"Statement": f'SELECT * FROM "{TABLE}"'},
@@ -99,12 +98,6 @@ def clients(shared_cluster: LocalCluster) -> dict[str, Any]:
     return {name: boto3.client(name, config=config, **place, **keys) for name in ("dynamodb", "dynamodbstreams")}
 
 
-@pytest.fixture(scope="module")
-def table(new_table: Callable[..., str]) -> str:
-    """One that is there."""
-    return new_table()
-
-
 def refusal(clients: dict[str, Any], operation: str, request: dict[str, Any]) -> str:
     """`code: message`, or nothing when the operation is done."""
     for client in clients.values():
@@ -120,53 +113,18 @@ def refusal(clients: dict[str, Any], operation: str, request: dict[str, Any]) ->
 
 @pytest.mark.fast
 def test_each_state_is_what_a_request_gets(clients: dict[str, Any]) -> None:
-    served = {name for name in all_operations() if state_of(name) != "not yet"}
-    assert served == REQUESTS.keys() | CHAINED, "an operation has come or gone: here must be a request for it"
+    assert all_operations() == REQUESTS.keys() | CHAINED, "an operation has come or gone: here must be a request for it"
     answers = {name: refusal(clients, name, request) for name, request in REQUESTS.items()}
     assert {name: text for name, text in answers.items() if text and not NEVER_FOUND.match(text)} == {}
     for name in CHAINED:
         assert refusal(clients, name, {}).startswith("ValidationException"), name
-    for name in all_operations() - served:
-        assert refusal(clients, name, {}).startswith("UnknownOperationException"), name
-
-
-@pytest.fixture(scope="module")
-def valid_requests(clients: dict[str, Any], table: str) -> Iterator[dict[str, dict[str, Any]]]:
-    """For each operation with a rejected parameter, a request that is valid without it."""
-    db, new, target = clients["dynamodb"], {"TableName": f"{table}-new"} | KEYS, {"TargetTableName": f"{table}-new"}
-    recovery = {"PointInTimeRecoveryEnabled": True}
-    db.update_continuous_backups(TableName=table, PointInTimeRecoverySpecification=recovery)
-    backup = {"BackupArn": db.create_backup(TableName=table, BackupName="source")["BackupDetails"]["BackupArn"]}
-
-    def is_restorable() -> bool:
-        status = db.describe_backup(**backup)["BackupDescription"]["BackupDetails"]["BackupStatus"]
-        return status == "AVAILABLE" and not refusal(clients, "DescribeContinuousBackups", {"TableName": table})
-
-    wait_until(is_restorable, timeout_s=60, what="the table can be restored")
-    yield {
-        "CreateTable": new,
-        "UpdateTable": {"TableName": table},
-        "RestoreTableFromBackup": target | backup,
-        "RestoreTableToPointInTime": target | {"SourceTableName": table, "UseLatestRestorableTime": True},
-        "ImportTable": {"S3BucketSource": {"S3Bucket": "files"}, "InputFormat": "CSV", "TableCreationParameters": new},
-    }
-    db.delete_backup(**backup)
-    db.update_continuous_backups(TableName=table, PointInTimeRecoverySpecification=dict.fromkeys(recovery, False))
-
-
-def with_parameter(request: dict[str, Any], path: str, value: Any) -> dict[str, Any]:
-    name, _, rest = path.partition(".")
-    return request | {name: with_parameter(request[name], rest, value) if rest else value}
 
 
 @pytest.mark.parametrize(
     ("operation", "parameter"),
-    [(name, path) for name in sorted(all_operations()) for path in rejected_parameters(name)],
+    [(name, parameter) for name, known in REJECTED_PARAMETERS.items() for parameter in known],
 )
-def test_a_parameter_that_the_page_calls_refused_is(
-    clients: dict[str, Any], valid_requests: dict[str, dict[str, Any]], operation: str, parameter: str
-) -> None:
-    request = with_parameter(valid_requests[operation], parameter, rejected_parameters(operation)[parameter])
-    text = refusal(clients, operation, request)
+def test_a_parameter_that_the_page_calls_refused_is(clients: dict[str, Any], operation: str, parameter: str) -> None:
+    text = refusal(clients, operation, REQUESTS[operation] | {parameter: REJECTED_PARAMETERS[operation][parameter]})
     assert text.startswith("ValidationException"), text
     assert text.endswith("not supported by this version of Trizone")

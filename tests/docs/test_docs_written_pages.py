@@ -31,8 +31,8 @@ def test_the_page_of_api_support_calls_no_setting_merely_stored() -> None:
 @pytest.mark.parametrize(
     ("operation", "texts"),
     [
-        ("ImportTable", ["`VectorIndexes` in `TableCreationParameters`", f"{REQUEST_BYTES_MAX // 1024} KiB"]),
-        ("RestoreTableFromBackup", ["`VectorIndexOverride`"]),
+        ("ImportTable", [f"{REQUEST_BYTES_MAX // 1024} KiB"]),
+        ("CreateTable", ["`GlobalTableSourceArn`"]),
         ("ExportTableToPointInTime", [f"{PREFIX_BYTES_MAX} bytes", f"{FILTER_BYTES_MAX // 1024} KiB"]),
         ("StartBulkPutItems", [f"{OUTPUT_PREFIX_BYTES_MAX} bytes"]),
         ("ExecuteStatement", [f"{NESTING_EXPRESSIONS_MAX} levels"]),

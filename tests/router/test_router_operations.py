@@ -387,7 +387,6 @@ def test_a_body_that_is_no_json_object_is_a_serialization_exception(bench: Bench
 @pytest.mark.parametrize(
     ("target", "message"),
     [
-        (b"DynamoDB_20120810.SearchVectors", "The operation SearchVectors is not supported by this version of Trizone"),
         (b"DynamoDBStreams_20120810.GetItem", ""),
         (b"DynamoDB_20120810.ListStreams", ""),
         (b"DynamoDB_20120810.Nonsense", ""),
