@@ -211,6 +211,11 @@ bench-membership: $(STAMP)
 bench-splits: $(STAMP)
 	@$(BIN)/python tests/bench/split_pause.py $(ARGS)
 
+# Compare a vector search with NumPy alone, and measure the rate of loading vectors and the effect on other reads.
+.PHONY: bench-vectors
+bench-vectors: $(STAMP)
+	@$(BIN)/python tests/bench/vector_search.py $(ARGS)
+
 # Compare PutItem on a global table and an ordinary table, and measure the lag between two clusters.
 .PHONY: bench-regions
 bench-regions: $(STAMP)

@@ -190,7 +190,7 @@ class Client:
         finally:
             connection.close()
 
-    def create_table(self, table: str) -> bool:
+    def create_table(self, table: str, **members: Any) -> bool:
         """Make a table and wait until it is ACTIVE; False when it is there already."""
         key = {"pk": "S", "sk": "N"} if table == QUERY_TABLE else {"pk": "S"}
         status, answer = self.call(
@@ -202,6 +202,7 @@ class Client:
                     {"AttributeName": name, "KeyType": role} for name, role in zip(key, ("HASH", "RANGE"), strict=False)
                 ],
                 "BillingMode": "PAY_PER_REQUEST",
+                **members,
             },
         )
         made = status == 200
