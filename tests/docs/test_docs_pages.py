@@ -23,7 +23,7 @@ READERS = [
     ("docs/guides/lose_an_az.md", "docs/guides/scaling.md", "docs/guides/splits.md", "docs/guides/regions.md"),
     ("docs/guides/streams.md", "docs/guides/backups.md", "docs/guides/import.md", "docs/guides/cloudwatch.md"),
     ("docs/guides/operating.md", "docs/guides/encryption.md", "docs/guides/capacity.md"),
-    ("docs/guides/monitoring.md", "docs/guides/breaking.md", "docs/guides/containers.md"),
+    ("docs/guides/monitoring.md", "docs/guides/breaking.md", "docs/guides/containers.md", "docs/guides/vectors.md"),
     ("docs/guides/access.md", "docs/guides/private_links.md", "docs/guides/hot_keys.md"),
     ("docs/guides/dax.md", "docs/guides/seeding.md", "docs/guides/testing.md", "docs/guides/stale_reads.md"),
 ]
