@@ -338,3 +338,27 @@ def test_only_changes_of_tables_and_their_ids_are_routine() -> None:
     assert without_tables(emptied) == without_tables(catalog_of(pb.TABLE_DELETING))
     emptied.replica_delay_ms = 5
     assert without_tables(emptied) != without_tables(catalog_of(pb.TABLE_DELETING))
+
+
+def decided_when_built(catalog: pb.Catalog, book: ReportBook, now: float) -> list[tuple[str, int, int]]:
+    told(book, catalog, dict.fromkeys(PARTITIONS, Partition(begun={FIRST}, backfilled={FIRST})), at=now)
+    return decided(catalog, book, now)
+
+
+def test_an_added_vector_index_stays_in_each_state_for_its_minimum_time() -> None:
+    catalog, book = catalog_of(pb.TABLE_ACTIVE, [(FIRST, pb.INDEX_CREATING)]), ReportBook()
+    index, changes = catalog.tables[0].indexes[0], []
+    index.vector.dimensions = 2
+    for now in range(12):
+        for _, _, index.state in decided_when_built(catalog, book, now):
+            changes.append((now, index.state))
+    assert changes == [(2, pb.INDEX_BACKFILLING), (9, pb.INDEX_ACTIVE)]
+    assert not book.entered_at
+
+
+@pytest.mark.parametrize(("state", "name"), [(pb.TABLE_CREATING, "with-its-table"), (pb.TABLE_ACTIVE, "")])
+def test_other_vector_indexes_do_not_wait(state: pb.TableState, name: str) -> None:
+    catalog = catalog_of(state, [(FIRST, pb.INDEX_CREATING)])
+    index = catalog.tables[0].indexes[0]
+    index.name, index.vector.dimensions = name, 2
+    assert decided_when_built(catalog, ReportBook(), 0.0)

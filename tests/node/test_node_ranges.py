@@ -17,6 +17,7 @@ from dynamo.errors import DynamoError
 from dynamo.limits import PAGE_BYTES_MAX
 from dynamo.records import encode_record
 from dynamo.values import Item, decode_item, item_size
+from dynamo.vectors import encode_entry
 from node.base.interfaces import compute_at_once
 from node.evaluation import range_pages
 from node.evaluation.range_pages import Page, RangeReader, Rows, TableGone
@@ -461,6 +462,22 @@ class Slices:
         while (frame := self.session.take_frame()).results:
             results |= {result.id: result for result in frame.results}
         return results
+
+
+def test_a_search_is_read_in_slices_and_scored_only_in_the_thread() -> None:
+    slices, jobs, vector = Slices(0), [], bytes(4096)
+    slices.slices = RangeSlices(slices._called, slices.clock.monotonic, lambda *job: jobs.append(job))
+    for number in range(300):
+        slices.shelf._put(keyspace.item_key(TABLE, key_of(number)), encode_entry(numbered(number), "e", vector))
+    search = data_pb2.VectorSearch(attribute="e", distance="COSINE", vector=vector, top_k=2, below=math.inf)
+    request = slices.submit(search=search, expressions={"projection": None, "names": None, "conditions": {}})
+    assert slices.run_all() > 10
+    assert not slices.answers()
+    compute_at_once(*jobs.pop())
+    slices.run_all()
+    page = slices.answers()[request]
+    assert page.last_key == key_of(page.scanned - 1)
+    assert list(map(decode_item, data_pb2.VectorMatches.FromString(page.item).items)) == [numbered(0), numbered(1)]
 
 
 def test_a_small_read_completes_at_once() -> None:

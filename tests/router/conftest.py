@@ -15,7 +15,9 @@ from dynamo.indexes import IndexKind
 from dynamo.records import encode_record, record_size
 from dynamo.values import canonical_item, item_size
 from node.evaluation.range_pages import RangeReader, TableGone
+from node.evaluation.search_pages import SearchReader
 from node.evaluation.split_ranges import is_moved
+from node.indexing.changes import put_of, version_of
 from node.machine.lineage import Lineage
 from node.storage import keyspace
 from node.storage.in_memory import MemoryStore
@@ -178,8 +180,8 @@ class StoreBench:
             projected = index.projected(item)
             if index.kind is IndexKind.LOCAL:
                 rows[keyspace.item_key(index.index_id, entry)] = item_size(projected).to_bytes(4, "big") + key
-            else:
-                self._rows_of(entry)[keyspace.item_key(index.index_id, entry)] = encode_record(projected)
+            elif change := put_of(index, key, version_of(encode_record(item)), self.locate):
+                self._rows_of(entry)[keyspace.item_key(index.index_id, entry)] = change.item
 
     def clear(self) -> None:
         """Forget every item."""
@@ -305,12 +307,15 @@ class StoreBench:
         return data_pb2.Result(status=data_pb2.OK)
 
     def _serve_range(self, operation: data_pb2.Operation) -> data_pb2.Result:
-        reader = RangeReader(self.partitions[operation.partition], operation, ManualClock().monotonic)
+        rows, is_search = self.partitions[operation.partition], operation.range.HasField("search")
+        reader = SearchReader(rows, operation) if is_search else RangeReader(rows, operation, ManualClock().monotonic)
         try:
             while not reader.is_done:
                 reader.step(1000)
         except TableGone:
             return data_pb2.Result(status=data_pb2.TABLE_GONE)
+        if reader.is_expensive:
+            reader.evaluate()
         page = reader.page()
         return data_pb2.Result(
             status=data_pb2.OK,

@@ -29,6 +29,7 @@ from topology.settings.capacity import CapacitySettings
 from topology.settings.cluster import load_settings
 from wire import catalog_pb2 as pb
 from wire import data_pb2
+from wire.levels import LEVEL
 
 CLUSTER = """\
 nodes:
@@ -53,7 +54,7 @@ RUN: dict[str, Callable[..., None]] = (
 class Bench:
     """A router over a catalog group that decides at once; its copy follows every change."""
 
-    def __init__(self) -> None:
+    def __init__(self, level: int = LEVEL) -> None:
         self.clock = ManualClock()
         self.copy = CatalogCopy()
         self.state = CatalogState()
@@ -80,6 +81,7 @@ class Bench:
             read_together=lambda _actions, _ended: None,
         )
         catalog = bootstrap_catalog(load_settings(CLUSTER, "cluster.yaml"), "c-1")
+        catalog.level = level
         self.apply(pb.CatalogCommand(bootstrap=pb.Bootstrap(catalog=catalog)))
 
     def apply(self, command: pb.CatalogCommand) -> pb.CatalogResult:

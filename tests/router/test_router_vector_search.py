@@ -1,0 +1,194 @@
+"""SearchVectors over partitions in memory, which the node's own reader serves."""
+
+from __future__ import annotations
+
+import math
+import random
+from typing import Any
+
+import pytest
+from vector_requests import numbers, vector_index
+
+from dynamo.keys import KeyAttribute, KeySchema
+from dynamo.requests.vector_indexes import parse_vector_indexes
+from node.storage import keyspace
+from router.limits import CATALOG_READ_INTERVAL_MS_MAX
+from router.operations.index_messages import index_message
+from router.routing.pending import Failure
+from wire import catalog_pb2
+
+pytestmark = pytest.mark.unit
+
+INVALID = "Invalid SearchConditionExpression: "
+SEARCH = {"TableName": "docs", "IndexName": "near", "SearchVector": numbers(0, 0), "TopK": 100}
+RED = {"S": "red"}
+# Three of these fill a page.
+PADDING = {"S": "x" * 350_000}
+
+
+def add_table(bench: Any, state: int = catalog_pb2.INDEX_ACTIVE, **members: Any) -> None:
+    listed, types = [vector_index("near", "EUCLIDEAN", **members)], {"tenant": "S", "color": "S"}
+    (parsed,) = parse_vector_indexes(listed, KeySchema(KeyAttribute("pk", "N")), types, "PAY_PER_REQUEST")
+    index = index_message(parsed)
+    index.state = state
+    bench.add_table("docs", "pk N", index, bench.index("ordinary", catalog_pb2.INDEX_GLOBAL, "g S"))
+
+
+def store(bench: Any, number: int, vector: tuple[object, ...] = (0, 0), **more: Any) -> None:
+    bench.store("docs", {"pk": {"N": str(number)}, "v": {"L": numbers(*vector)}, **more})
+
+
+def where(text: str, value: dict[str, str] = RED) -> dict[str, Any]:
+    return {"SearchConditionExpression": text, "ExpressionAttributeValues": {":v": value}}
+
+
+def found(call: Any) -> list[tuple[float, int]]:
+    return [(one["Score"], int(one["Item"]["pk"]["N"])) for one in call.answer["SearchResults"]]
+
+
+@pytest.mark.parametrize("top_k", [1, 7, 100])
+@pytest.mark.parametrize("hashed", ["", "tenant"])
+def test_splits_during_a_search_change_no_result(store_bench: Any, hashed: str, top_k: int) -> None:
+    bench, draw = store_bench, random.Random(top_k)
+    add_table(bench, hashed=hashed, filters=["color"])
+    vectors = [(draw.randrange(3), draw.randrange(3)) for _ in range(40)]
+    for number, vector in enumerate(vectors):
+        store(bench, number, vector, tenant=RED, padding=PADDING, **({"color": RED} if number % 4 else {}))
+    table = bench.copy.tables.by_id[100]
+
+    def rank(number: int) -> tuple[float, bytes]:
+        item = {"pk": {"N": str(number)}, "tenant": RED}
+        return math.hypot(*vectors[number]), table.indexes[0].entry_key(item, table.key_schema.item_key_of_item(item))
+
+    request = SEARCH | where("color = :v AND :v = tenant" if hashed else "color = :v")
+    call = bench.dispatch("SearchVectors", request | {"TopK": top_k, "ProjectionExpression": "pk"})
+    while bench.submitted:
+        partition = bench.submitted[0].partition
+        hashes = sorted({keyspace.without_table(key)[:16] for key in bench.partitions[partition].rows})[1:]
+        if hashes and len(bench.served) % 3 == 1:
+            bench.split(partition, draw.choice(hashes))
+        bench.run(1)
+    assert len(bench.partitions) > 6
+    best = sorted((number for number in range(40) if number % 4), key=rank)[:top_k]
+    assert found(call) == [(pytest.approx(rank(number)[0]), number) for number in best]
+
+
+def test_a_search_fails_if_one_partition_does_not_respond(store_bench: Any) -> None:
+    add_table(store_bench)
+    store_bench.refuse = {5: Failure.NOT_DONE}
+    assert store_bench.call("SearchVectors", SEARCH).error[0] == "ServiceUnavailable"
+
+
+def test_a_search_starts_again_if_its_index_is_replaced(store_bench: Any) -> None:
+    bench = store_bench
+    add_table(bench)
+    call = bench.dispatch("SearchVectors", SEARCH)
+    for new_id in (150, 151):
+        bench.run(3)
+        table = bench.catalog.tables[0]
+        for rows in bench.partitions.values():
+            rows.dropped_tables.add(table.indexes[0].index_id)
+        table.indexes[0].index_id = table.revision = bench.catalog.version = new_id
+        bench.copy.replace(bench.catalog)
+        store(bench, new_id)
+        bench.pass_ms(CATALOG_READ_INTERVAL_MS_MAX)
+    bench.run()
+    assert found(call) == [(0.0, 151)]
+
+
+@pytest.mark.parametrize(("allowed", "more"), [(8, {}), (2, {"text": {"S": "x" * 4000}})], ids=["count", "bytes"])
+def test_a_search_stops_reading_at_its_size_limit(store_bench: Any, allowed: int, more: dict[str, Any]) -> None:
+    bench = type(store_bench)(search_bytes_max=8192)
+    add_table(bench)
+    for number in range(allowed):
+        store(bench, number, **more)
+    assert len(found(bench.call("SearchVectors", SEARCH))) == allowed
+    store(bench, allowed, **more)
+    code, message = bench.call("SearchVectors", SEARCH).error
+    assert code == "ValidationException"
+    assert "limit of 8192 bytes or 8 vectors" in message
+    assert "vectors.search_bytes_max" in message
+    for number in range(120):
+        store(bench, number, **more)
+    bench.served.clear()
+    assert bench.call("SearchVectors", SEARCH).error == (code, message)
+    assert len(bench.served) == 1
+
+
+def test_large_entries_are_counted_but_not_all_returned(store_bench: Any) -> None:
+    add_table(store_bench)
+    for number in range(1, 50):
+        store(store_bench, number, ("0.123456789", "-0.123456789"), padding=PADDING)
+    size = 49 * (4 + 9 + 350_007)
+    table = store_bench.call("DescribeTable", {"TableName": "docs"}).answer["Table"]
+    (index,) = table["VectorIndexes"]
+    assert (table["TableSizeBytes"], index["IndexSizeBytes"], index["ItemCount"]) == (size, size, 49)
+    response = store_bench.call("SearchVectors", SEARCH | {"TopK": 1, "ReturnConsumedCapacity": "TOTAL"}).answer
+    assert response["ConsumedCapacity"] == {"VectorSearchRequestBytes": size}
+    assert "exceed the limit of 16 MB" in store_bench.call("SearchVectors", SEARCH).error[1]
+
+
+@pytest.mark.parametrize(
+    ("members", "message"),
+    [
+        ({"TopK": 101}, "Provided TopK value '101' is out of valid range"),
+        ({"TopK": 0}, "1 validation error detected: Value at 'TopK' failed"),
+        ({"SearchVector": []}, "1 validation error detected: Value at 'SearchVector' failed"),
+        ({"SearchVector": numbers(1)}, "Input search vector dimension 1 does not match vector index dimension 2"),
+        ({"SearchVector": numbers(1, "3.5e38")}, "Search vector contains invalid values"),
+        ({"SearchVector": numbers(1, "NaN")}, "Search vector contains invalid values"),
+        ({"SearchVector": [{"L": numbers(1, 2)}]}, "Search vector contains invalid values"),
+        ({"IndexName": "missing"}, "The table does not have the specified index: missing"),
+        ({"IndexName": "ordinary"}, "The table does not have the specified index: ordinary"),
+        ({"ProjectionExpression": "a, a"}, "Invalid ProjectionExpression: Two document paths overlap"),
+        ({"ExpressionAttributeValues": {":v": RED}}, "ExpressionAttributeValues can only be specified when"),
+        ({}, "SearchConditionExpression must be provided when SearchSchema has a HASH key"),
+        (where("color = :v"), "SearchConditionExpression must have all HASH attributes"),
+        (where("tenant = :v AND pk = :v"), "SearchConditionExpression must not contain any attributes that is not"),
+        (where("tenant = :v", {"N": "1"}), "Type of 'tenant' attribute in SearchConditionExpression (N) does not"),
+        (where("tenant = :v", {"S": ""}), "One or more parameter values are not valid. The AttributeValue for a key"),
+        (where(""), INVALID + "The expression can not be empty"),
+        (where("tenant = :w"), INVALID + "An expression attribute value used in expression is not defined"),
+        (where("tenant > :v"), INVALID + "Invalid comparator"),
+        (where("tenant IN (:v)"), INVALID + "Invalid comparator"),
+        (where("tenant = :v OR color = :v"), INVALID + "Invalid operator"),
+        (where("size(tenant) = :v"), INVALID + "Invalid condition"),
+        (where("tenant.a = :v"), INVALID + "SearchConditionExpression cannot have conditions on nested"),
+        (where("tenant = :v AND tenant = :v"), INVALID + "SearchConditionExpression must only contain one"),
+    ],
+)
+def test_an_invalid_search_is_refused(store_bench: Any, members: dict[str, Any], message: str) -> None:
+    add_table(store_bench, hashed="tenant", filters=["color"])
+    code, text = store_bench.call("SearchVectors", SEARCH | members).error
+    assert (code, text[: len(message)]) == ("ValidationException", message)
+
+
+@pytest.mark.parametrize(
+    ("members", "code"),
+    [
+        ({"ProjectionExpression": None}, "SerializationException"),
+        ({"TopK": None}, "SerializationException"),
+        ({"SearchVector": [{"N": 1}]}, "SerializationException"),
+        ({"SearchVector": {"L": numbers(1, 2)}}, "SerializationException"),
+        ({"TableName": "missing"}, "ResourceNotFoundException"),
+    ],
+)
+def test_other_errors_of_a_search(store_bench: Any, members: dict[str, Any], code: str) -> None:
+    add_table(store_bench)
+    assert store_bench.call("SearchVectors", SEARCH | members).error[0] == code
+
+
+def test_a_backfilling_index_cannot_be_searched(store_bench: Any) -> None:
+    add_table(store_bench, catalog_pb2.INDEX_BACKFILLING)
+    assert store_bench.call("SearchVectors", SEARCH).error[1] == "Cannot search backfilling vector index: near"
+
+
+def test_other_reads_refuse_a_vector_index(store_bench: Any) -> None:
+    add_table(store_bench, hashed="tenant")
+    scan, text = {"TableName": "docs", "IndexName": "near"}, "operation not supported on this index type"
+    query = scan | {"KeyConditionExpression": "tenant = :v", "ExpressionAttributeValues": {":v": RED}}
+    statement = {"Statement": """SELECT * FROM "docs"."near" WHERE tenant = 'red'"""}
+    assert store_bench.call("Query", query).error[1] == f"Query {text}."
+    store_bench.pass_ms(CATALOG_READ_INTERVAL_MS_MAX)
+    assert store_bench.call("Scan", scan).error[1] == f"Scan {text}"
+    assert store_bench.call("ExecuteStatement", statement).error[1] == f"Scan {text}"
