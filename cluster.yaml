@@ -193,6 +193,8 @@ capacity:
   # on_demand_write_units: 4000
   # peak_age_s: 1800                # time after a peak until an on-demand table can serve twice that peak
   # table_quota_units: 40000        # per second, the most that an on-demand table can read, and write
+  # vector_search_bytes: 1073741824 # per second, for one HASH value of a vector index
+  # vector_write_bytes: 10485760
   # save_interval_ms: 5000          # interval at which a busy router saves its counts
   # history_hours: 24               # time for which consumption and hot keys are kept
   # scaling_period_s: 60            # period over which auto scaling averages consumption

@@ -29,12 +29,13 @@ class Limit(Enum):
 
 
 class Reason(NamedTuple):
-    # The ARN of the table or global index.
+    # The ARN of the table or index.
     arn: str
     is_index: bool
     is_write: bool
     is_on_demand: bool
     limit: Limit
+    is_vector: bool = False
 
     @property
     def name(self) -> str:
@@ -61,6 +62,10 @@ _ON_DEMAND_INDEX: Final = (
     "Throughput exceeds the current capacity for one or more global secondary indexes. DynamoDB is automatically "
     "scaling your index so please try again shortly."
 )
+_VECTOR_INDEX: Final = (
+    "Throughput exceeds the limit for one partition key of a vector index. Try again shortly, or spread the vectors "
+    "over more values of a HASH attribute."
+)
 _MAX_ON_DEMAND: Final = "Throughput exceeds the maximum OnDemandThroughput configured on table or index"
 _ACCOUNT: Final = (
     "Throughput exceeds the current throughput limit for your account. Please contact AWS Support at "
@@ -85,6 +90,8 @@ def cancellation_reason(reason: Reason) -> dict[str, str]:
 
 
 def _message(reason: Reason) -> str:
+    if reason.is_vector:
+        return _VECTOR_INDEX
     if reason.limit is Limit.ACCOUNT:
         return _ACCOUNT
     if reason.limit is Limit.MAX_ON_DEMAND:

@@ -241,6 +241,9 @@ REMARKS: Mapping[str, str] = MappingProxyType(
         "capacity.on_demand_read_units": "Read units per second that a new on-demand table or global index can use.",
         "capacity.on_demand_write_units": "Write units per second that a new on-demand table or global index can use.",
         "capacity.peak_age_s": "Time after a peak until an on-demand table can serve twice that peak.",
+        "capacity.vector_search_bytes": "Bytes per second that searches can examine for one HASH value of a vector "
+        "index, or in the whole index if it has no HASH attribute.",
+        "capacity.vector_write_bytes": "The same limit for the bytes written to a vector index.",
         "capacity.table_quota_units": "The account's quota of read units and of write units per second for one "
         "on-demand table or global index.",
         "capacity.save_interval_ms": "Interval at which a busy router saves its counts. Until then, other routers do "

@@ -21,7 +21,7 @@ from node.indexing.changes import (
 from node.indexing.partition_map import CatalogUnknown
 from node.leader.evaluator import Evaluator
 from node.storage import keyspace
-from topology.catalog.capacity import key_range_of
+from topology.catalog.capacity import key_range_of, vector_range_of
 from wire import data_pb2
 
 # A write counts as large if its global index changes may reach this size. Twenty copies of a 400 KB item keep the disks
@@ -99,11 +99,13 @@ def _throttled_indexes(
         for index in operation.exhausted_indexes
         for taken in effects.units
         if taken.index_id == index.index_id
-        and (
-            not index.key_ranges
-            or key_range_of(locate(taken.ring_hash), taken.ring_hash, index.slices) in index.key_ranges
-        )
+        and (not index.key_ranges or _key_range(taken, index.slices, locate) in index.key_ranges)
     )
+
+
+def _key_range(taken: data_pb2.IndexUnits, slices: int, locate: Locate) -> int:
+    ring_hash = taken.ring_hash
+    return vector_range_of(ring_hash) if taken.vector_bytes else key_range_of(locate(ring_hash), ring_hash, slices)
 
 
 def _reported_collection_bytes(operation: data_pb2.Operation, effects: Effects) -> int:

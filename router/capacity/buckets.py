@@ -13,7 +13,8 @@ from math import inf
 from typing import Final, NamedTuple
 
 from dynamo.throttling import Limit
-from topology.catalog.capacity import SLICES_MAX, Capacity, Rule, Rules, partition_of, rules_of
+from dynamo.vectors import VectorDefinition
+from topology.catalog.capacity import SLICES_MAX, Capacity, Rule, Rules, partition_of, rules_of, vector_rules_of
 from topology.catalog.throttling import Switch
 from topology.settings.capacity import CapacitySettings
 
@@ -40,6 +41,8 @@ class Terms(NamedTuple):
     catalog_version: int
     # (child, parent) for each partition that a split created, in order of child id.
     splits: tuple[tuple[int, int], ...] = ()
+    # Set for a vector index, whose units are bytes.
+    vector: VectorDefinition | None = None
 
     @property
     def starts_at_first_use(self) -> bool:
@@ -47,6 +50,8 @@ class Terms(NamedTuple):
         return self.switch.left is not None and not self.switch.is_frozen and not self.capacity.provisioned
 
     def rules(self, peak: float = 0.0) -> Rules:
+        if self.vector is not None:
+            return vector_rules_of(self.vector, self.settings, is_write=self.capacity.is_write)
         rules = rules_of(self.capacity, self.settings, self.partitions, peak)
         if not self.switch.is_frozen:
             return rules

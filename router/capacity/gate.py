@@ -31,6 +31,8 @@ _PUT: Final = data_pb2.PUT
 _GET_STRONG: Final = data_pb2.GET_STRONG
 _GET_EVENTUAL: Final = data_pb2.GET_EVENTUAL
 _MEASURE: Final = data_pb2.MEASURE
+# In the form of router.counts.Subject.dimension.
+_VECTOR_DIMENSION: Final = " VectorIndexName="
 
 OnLoop = Callable[[Callable[[], None]], None]
 
@@ -97,7 +99,7 @@ class Gate:
             account, units = accounts.reads.get(table.table_id), 1.0 if kind == _GET_STRONG else 0.5
             ticket = Ticket(table, account, (), pending.partition, pending.key, units)
         else:
-            units = write_units(0, record_size(pending.item)) if kind == _PUT else 1.0
+            units = write_units(0, record_size(pending.item)) if kind == _PUT and not accounts.has_vectors else 1.0
             ticket = Ticket(table, accounts.writes, accounts.index_writes, pending.partition, pending.key, units)
             pending.flags |= _MEASURE
         pending.ticket = ticket
@@ -108,7 +110,7 @@ class Gate:
             ticket.claim(partial(self._decided, pending, ticket, access))
 
     def submit_page(self, pending: Metered, access: Access) -> None:
-        """Submit the first read of a Query or Scan."""
+        """Submit the first read of a Query, Scan or search."""
         accounts = self.accounts_of(access.table_id)
         if accounts is None:
             pending.ticket = None
@@ -153,9 +155,10 @@ class Gate:
                 self.count_refusal(pending, result)
                 return 0.0
             self._meter.sample(pending.table_id, "ConditionalCheckFailedRequests", "", 1.0)
-        # For a plain put, the leader does not read the old item and reports no sizes.
-        new_size = record_size(pending.item) if pending.kind == _PUT and status == data_pb2.OK else result.new_size
-        units = write_units(result.old_size, new_size)
+        # For a plain put, the leader does not read the old item and reports no sizes. With indexes it does, and its
+        # sizes count vectors as packed.
+        uses_record = pending.kind == _PUT and status == data_pb2.OK and not (table.indexes and result.new_size)
+        units = write_units(result.old_size, record_size(pending.item) if uses_record else result.new_size)
         ticket = pending.ticket
         if table.indexes:
             access = Access(table.table_id, table.table_id, pending.partition, pending.key, b"")
@@ -180,17 +183,32 @@ class Gate:
         assert partition_map is not None, "a table and the map come from the same catalog"
         total = units
         for taken in consumed:
-            total += taken.units
-            if ring_hash := taken.ring_hash:
+            index_units = taken.units
+            total += index_units
+            if not index_units:
+                self._count_vector_write(table, taken)
+            elif ring_hash := taken.ring_hash:
                 usage = self._meter.usage(table.table_id, taken.index_id, True)
                 if usage is not None:
-                    usage.add(partition_map.locate(ring_hash), ring_hash, taken.key_json, float(taken.units))
+                    usage.add(partition_map.locate(ring_hash), ring_hash, taken.key_json, float(index_units))
             elif any(index.index_id == taken.index_id for index in table.local_indexes):
-                units += taken.units
+                units += index_units
         self.count(access, units, ticket, is_write=True)
         if ticket is not None:
             ticket.settle_indexes(consumed, partition_map.locate)
         return total
+
+    def _count_vector_write(self, table: TableInfo, taken: data_pb2.IndexUnits) -> None:
+        for index in table.indexes:
+            if index.index_id == taken.index_id:
+                dimension = _VECTOR_DIMENSION + index.name
+                self._meter.sample(table.table_id, "VectorWriteRequestBytes", dimension, float(taken.vector_bytes))
+
+    def count_search(self, table_id: int, index_name: str, size_bytes: float, ticket: Ticket | None) -> None:
+        """Count the bytes that a search examined, and settle its ticket."""
+        self._meter.sample(table_id, "VectorSearchRequestBytes", _VECTOR_DIMENSION + index_name, size_bytes)
+        if ticket is not None:
+            ticket.settle(size_bytes)
 
     def count(self, access: Access, units: float, ticket: Ticket | None, *, is_write: bool) -> None:
         """Count one read or write, and settle its ticket."""

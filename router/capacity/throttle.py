@@ -17,7 +17,7 @@ from wire.levels import CAPACITY_LEVEL
 
 
 class TableAccounts:
-    """The capacity accounts of a table and its global indexes.
+    """The capacity accounts of a table and its global and vector indexes.
 
     If the throttling switch is frozen, only the table or index that the switch names has accounts.
     """
@@ -26,7 +26,9 @@ class TableAccounts:
         self.table = table
         self.switch = switch
         self.parents = parents
-        # Keyed by the id of the table or global index.
+        # With vector indexes, a put can cost less than the size of its record. Only the leader measures that cost.
+        self.has_vectors = bool(table.vector_indexes)
+        # Keyed by the id of the table or index.
         self.reads: dict[int, Account] = {}
         self.writes: Account | None = None
         self.index_writes: list[Account] = []
@@ -89,7 +91,7 @@ class Throttle:
         accounts = self._tables[table_id] = TableAccounts(table, switch, partition_map.parents)
         known = {(one.resource_id, one.terms.capacity.is_write): one for one in (before.all() if before else [])}
         indexes: list[IndexDefinition | None] = [None]
-        indexes += [index for index in table.global_indexes if index.state is not IndexState.DELETING]
+        indexes += [one for one in table.global_indexes + table.vector_indexes if one.state is not IndexState.DELETING]
         for index in indexes:
             self._add(accounts, index, known, partition_map)
         return accounts
@@ -107,10 +109,14 @@ class Throttle:
             if switch.is_frozen:
                 return
             switch = Switch(switch.number, switch.since_ms)
-        splits = tuple(sorted(partition_map.parents.items()))
+        vector = None if index is None else index.vector
+        # The key ranges of a vector index do not depend on partitions.
+        splits = tuple(sorted(partition_map.parents.items())) if vector is None else ()
         for is_write in (False, True):
             capacity = capacity_of(table, index, is_write=is_write)
-            terms = Terms(capacity, switch, self._settings, partition_map.founding_count, partition_map.version, splits)
+            terms = Terms(
+                capacity, switch, self._settings, partition_map.founding_count, partition_map.version, splits, vector
+            )
             account = known.get((resource_id, is_write)) or Account(resource_id, terms, self._context)
             account.change_terms(terms)
             if not is_write:

@@ -1,7 +1,8 @@
 """The admission of one read or write to a throttled table, and its settlement when the cost is known.
 
 A ticket reserves the least that its request can cost, and a write also reserves one unit of each global index. Whether
-a write changes an exhausted index depends on the stored item, so the partition's leader decides that.
+a write changes an exhausted index depends on the stored item, so the partition's leader decides that. A vector index is
+treated like a global index whose units are bytes.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from dynamo.arns import table_arn
 from dynamo.throttling import Limit, Reason
 from router.capacity.account import Account
 from router.capacity.buckets import NO_RANGE
-from topology.catalog.capacity import key_range_of
+from topology.catalog.capacity import key_range_of, vector_range_of
 from topology.catalog.tables import TableInfo
 from wire import data_pb2
 
@@ -102,8 +103,10 @@ class Ticket:
         for account, limits in self.refusals:
             capacity, arn = account.terms.capacity, table_arn(table.region, table.name)
             arn += "".join([f"/index/{one.name}" for one in table.indexes if one.index_id == account.resource_id])
-            is_index = account.resource_id != table.table_id
-            found += [Reason(arn, is_index, capacity.is_write, not capacity.provisioned, limit) for limit in limits]
+            is_index, is_vector = account.resource_id != table.table_id, account.terms.vector is not None
+            found += [
+                Reason(arn, is_index, capacity.is_write, not capacity.provisioned, limit, is_vector) for limit in limits
+            ]
         return found
 
     def exhausted_indexes(self) -> list[data_pb2.ExhaustedIndex]:
@@ -140,15 +143,20 @@ class Ticket:
     def settle_indexes(self, consumed: Sequence[data_pb2.IndexUnits], locate: Locate | None) -> None:
         """Charge the global indexes with the actual cost of a write."""
         reserved, self._reserved_indexes = self._reserved_indexes, ()
-        by_id = {taken.index_id: taken for taken in consumed}
+        # A vector index is charged twice if the item's HASH value changes.
+        by_id: dict[int, list[data_pb2.IndexUnits]] = {}
+        for taken in consumed:
+            by_id.setdefault(taken.index_id, []).append(taken)
         for account in self._indexes:
-            key_range, units = NO_RANGE, 0.0
-            if (taken := by_id.get(account.resource_id)) is not None:
-                units = float(taken.units)
+            prepaid = _INDEX_UNITS if account in reserved else 0.0
+            for taken in by_id.get(account.resource_id, []):
+                key_range, units = NO_RANGE, float(taken.units or taken.vector_bytes)
                 if taken.ring_hash and locate is not None:
                     key_range = _key_range(account, locate(taken.ring_hash), taken.ring_hash)
-            if units or account in reserved:
-                account.charge(key_range, units, units - (_INDEX_UNITS if account in reserved else 0.0))
+                account.charge(key_range, units, units - prepaid)
+                prepaid = 0.0
+            if prepaid:
+                account.charge(NO_RANGE, 0.0, -prepaid)
 
     def _account_decided(self, account: Account, decided: Callable[[], None], limits: tuple[Limit, ...] | None) -> None:
         if limits is None:
@@ -181,4 +189,8 @@ class Ticket:
 
 
 def _key_range(account: Account | None, partition: int, key: bytes) -> int:
-    return NO_RANGE if account is None or account.is_frozen else key_range_of(partition, key, account.slices)
+    if account is None or account.is_frozen:
+        return NO_RANGE
+    if (vector := account.terms.vector) is not None:
+        return vector_range_of(key) if vector.hash_name else NO_RANGE
+    return key_range_of(partition, key, account.slices)

@@ -64,7 +64,7 @@ class MeteredTransactions:
             accounts, kind = self._gate.accounts_of(action.table_id), action.kind
             if accounts is not None:
                 indexes = () if kind == data_pb2.CHECK else accounts.index_writes
-                units = write_units(0, _put_size(action), transactional=True)
+                units = write_units(0, 0 if accounts.has_vectors else _put_size(action), transactional=True)
                 tickets[action.id] = Ticket(
                     accounts.table, accounts.writes, indexes, action.partition, action.key, units
                 )
@@ -173,7 +173,11 @@ class MeteredTransactions:
         if (table := self._copy.tables.by_id.get(action.table_id)) is None:
             return
         result = outcome.results.get(action.id, _NO_RESULT)
-        units = write_units(result.old_size, max(result.new_size, _put_size(action)), transactional=True)
+        new_size, put_size = result.new_size, _put_size(action)
+        # The size of a record does not count its vectors as packed.
+        if put_size > new_size and not (table.indexes and table.vector_indexes):
+            new_size = put_size
+        units = write_units(result.old_size, new_size, transactional=True)
         consumed = result.index_units[:] if table.indexes and outcome.ending is Ending.COMMITTED else []
         outcome.units += self._gate.count_indexed_write(table, _access(action), units, consumed, ticket)
 

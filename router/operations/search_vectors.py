@@ -17,7 +17,8 @@ from dynamo.expressions import check_substitutions_size
 from dynamo.indexes import IndexDefinition, IndexState
 from dynamo.limits import SEARCH_RESPONSE_BYTES_MAX, VECTOR_REQUEST_BYTES_MIN
 from dynamo.queries.searches import SEARCH_CONDITION, Search, parse_search, search_range
-from router.capacity.gate import Metered
+from router.capacity.gate import Access, Metered
+from router.capacity.tickets import Ticket
 from router.operations.call import Call, Services
 from router.operations.items import failure_error, result_error
 from router.operations.metering import CAPACITY_MODES
@@ -66,7 +67,7 @@ class _PagePending(Metered):
 
     def give_up(self, failure: Failure) -> None:
         if failure is Failure.MOVED:
-            self.run.continue_at(self.part.start)
+            self.run.continue_at(self.part.start, self.ticket)
         else:
             self.run.call.fail(failure_error(failure))
 
@@ -102,10 +103,15 @@ class _SearchRun:
         self._entries_read = self._bytes_read = 0
 
     def begin(self) -> None:
-        self.continue_at(self._range.start)
+        first = self._page_at(self._range.start)
+        access = Access(self._table.table_id, self._index.index_id, first.partition, self._range.start, None)
+        self.services.capacity.submit_page(first, access)
 
-    def continue_at(self, start: bytes) -> None:
-        self.services.port.submit(self._page_at(start))
+    def continue_at(self, start: bytes, ticket: Ticket | None) -> None:
+        """Request another page under the first page's ticket, so that a search is never throttled halfway."""
+        pending = self._page_at(start)
+        pending.ticket = ticket
+        self.services.port.submit(pending)
 
     def _page_at(self, start: bytes) -> _PagePending:
         partition_map = self.services.copy.partition_map
@@ -122,36 +128,45 @@ class _SearchRun:
             # The index was deleted, or replaced because its table is being encrypted.
             self.services.retry(self.call)
             return
+        if result.status == data_pb2.THROTTLED:
+            raise self.services.capacity.throttled_request("SearchVectors", [pending])
         if result.status != data_pb2.OK:
             raise result_error(result)
-        self._count(result)
+        self._count(result, pending.ticket)
         found, top_k = data_pb2.VectorMatches.FromString(result.item), self._search.top_k
         # The sort is stable, so equal scores stay in key order.
         self._best = sorted([*self._best, *zip(found.distances, found.items, strict=True)], key=itemgetter(0))[:top_k]
         if len(self._best) == top_k:
             self._search.below = self._best[-1][0]
         if result.last_key:
-            self.continue_at(result.last_key + b"\x00")
+            self.continue_at(result.last_key + b"\x00", pending.ticket)
         elif pending.part.end != self._range.end:
-            self.continue_at(pending.part.end)
+            self.continue_at(pending.part.end, pending.ticket)
         else:
-            self._respond()
+            self._respond(self._charge(pending.ticket))
 
     def _has_table_changed(self) -> bool:
         return self.services.copy.tables.by_id.get(self._table.table_id) is not self._table
 
-    def _count(self, page: data_pb2.Result) -> None:
+    def _count(self, page: data_pb2.Result, ticket: Ticket | None) -> None:
         self._entries_read += page.scanned
         self._bytes_read += page.bytes_read
         bytes_max = self.services.search_bytes_max
         if max(self._bytes_read, self._entries_read * _ENTRY_BYTES_MIN) > bytes_max:
+            self._charge(ticket)
             raise validation(
                 f"The search of index {self._index.name} exceeds Trizone's limit of {bytes_max} bytes or "
                 f"{bytes_max // _ENTRY_BYTES_MIN} vectors. Spread the vectors over more values of a HASH attribute, "
                 "project fewer attributes, or raise vectors.search_bytes_max in cluster.yaml"
             )
 
-    def _respond(self) -> None:
+    def _charge(self, ticket: Ticket | None) -> float:
+        """Charge for the entries examined, even if the search is then refused for its size. Returns the bytes."""
+        size_bytes = float(max(VECTOR_REQUEST_BYTES_MIN, self._bytes_read))
+        self.services.capacity.count_search(self._table.table_id, self._index.name, size_bytes, ticket)
+        return size_bytes
+
+    def _respond(self, charged_bytes: float) -> None:
         if sum(len(item) for _, item in self._best) > SEARCH_RESPONSE_BYTES_MAX:
             raise validation(
                 f"The search results exceed the limit of {SEARCH_RESPONSE_BYTES_MAX >> 20} MB. "
@@ -159,7 +174,7 @@ class _SearchRun:
             )
         sign = -1.0 if self._search.distance == "DOT_PRODUCT" else 1.0
         results = [{"Item": orjson.Fragment(item), "Score": sign * distance} for distance, item in self._best]
-        consumed = {"VectorSearchRequestBytes": float(max(VECTOR_REQUEST_BYTES_MIN, self._bytes_read))}
+        consumed = {"VectorSearchRequestBytes": charged_bytes}
         if (notes := self.call.subject.notes) is not None:
             notes.items_read += self._entries_read
         capacity = {"ConsumedCapacity": consumed} if self._wants_capacity else {}

@@ -24,6 +24,9 @@ async def register_scalable_target(call: ScalingCall) -> Json:
     address, request = call.address(), call.request
     target = call.find(address)
     call.require_change(address, target)
+    table = call.cluster.copy.tables.find(call.region, address.table_name)
+    if table is not None and table.index(address.index_name) in table.vector_indexes:
+        raise validation("Validation failed for scalable target. Reason: A vector index is not scalable.")
     for member, name in (("MinCapacity", "Minimum"), ("MaxCapacity", "Maximum")):
         if request.get(member, 1) < 1:
             raise validation(f"{name} capacity cannot be less than 1")

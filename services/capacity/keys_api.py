@@ -80,6 +80,8 @@ def _global_index(table: TableInfo, name: str) -> IndexDefinition:
     indexes = {index.name: index for index in table.global_indexes}
     if name in indexes:
         return indexes[name]
+    if table.index(name) in table.vector_indexes:
+        raise validation(f"{name} is a vector index, which has no capacity units or recorded keys")
     if table.index(name) is not None:
         raise validation(f"{name} is a local index, which uses the capacity of its table")
     raise validation(f"table {table.name} has no global index {name!r}{did_you_mean(name, indexes)}")

@@ -26,7 +26,7 @@ _LAST_NAME: Final = {"S": "~"}
 def _resource_ids(table: TableInfo | None) -> set[int]:
     if table is None or table.state == DELETING or table.region == SYSTEM_REGION:
         return set()
-    return {table.table_id, *(index.index_id for index in table.global_indexes)}
+    return {table.table_id, *(index.index_id for index in table.global_indexes + table.vector_indexes)}
 
 
 def deleted_between(before: TablesByName, after: TablesByName) -> set[int]:

@@ -92,6 +92,8 @@ def _index_id(table: TableInfo, name: str) -> int:
     if index is None:
         nearest = did_you_mean(name, [one.name for one in table.global_indexes])
         raise validation(f"index {name!r} not found in table {table.name}{nearest}")
+    if index.vector is not None:
+        raise validation(f"{name} is a vector index, which has no capacity units; omit the index")
     if index not in table.global_indexes:
         raise validation(f"{name} is a local index, which uses the capacity of its table; omit the index")
     return index.index_id

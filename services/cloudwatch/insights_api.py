@@ -83,6 +83,8 @@ def _resource_in(table: TableInfo, request: Json) -> Resource:
     for resource in resources_of(table):
         if resource.names[1] == name:
             return resource
+    if table.index(name) in table.vector_indexes:
+        raise validation(f"Contributor insights are not supported for vector indexes: {name}")
     raise resource_not_found(f"Requested resource not found: Index: {name} not found for table: {table.name}")
 
 

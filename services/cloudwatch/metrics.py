@@ -21,13 +21,16 @@ AWS_NAMESPACE: Final = "AWS/DynamoDB"
 TRIZONE_NAMESPACE: Final = "Trizone/DynamoDB"
 STATISTICS: Final = ("SampleCount", "Average", "Sum", "Minimum", "Maximum")
 _KINDS: Final = ("Read", "Write")
-_UNITS: Final = {"SuccessfulRequestLatency": "Milliseconds", "ReturnedBytes": "Bytes"}
+_UNITS: Final = {
+    "SuccessfulRequestLatency": "Milliseconds",
+    **dict.fromkeys(("ReturnedBytes", "VectorSearchRequestBytes", "VectorWriteRequestBytes"), "Bytes"),
+}
 
 
 class Metric(NamedTuple):
     namespace: str
     name: str
-    # The Operation dimension, optionally followed by " Name=Value" for one more (see router.counts.Subject).
+    # The Operation dimension if any, optionally followed by " Name=Value" for one more (see router.counts.Subject).
     operation: str = ""
 
 
@@ -45,11 +48,11 @@ def statistic(samples: Samples, name: str) -> float:
 
 
 def request_metrics(minutes: Sequence[Minute], region: str) -> dict[Metric, Series]:
-    """Return the request metrics. A metric with an extra dimension is also counted without that dimension."""
+    """Return the request metrics. One with an operation and an extra dimension is also counted by operation alone."""
     metrics: dict[Metric, Series] = {}
     for minute in minutes:
         for (name, operation), samples in minute.requests.items():
-            operations = {operation, operation.partition(" ")[0]}
+            operations = {operation, operation.partition(" ")[0] or operation}
             if name == "UserErrors":
                 operations = {""} if operation == region else set()
             for one in operations:

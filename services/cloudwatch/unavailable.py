@@ -30,8 +30,6 @@ NOT_KEPT: Final = (
     "ReplicationLatency",
     "ThrottledPutRecordCount",
     "TimeToLiveDeletedItemCount",
-    "VectorSearchRequestBytes",
-    "VectorWriteRequestBytes",
 )
 REQUEST_METRICS: Final = (
     "ConditionalCheckFailedRequests",

@@ -11,15 +11,21 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from botocore.exceptions import ClientError
 from dax_clients import dax_client
+from vector_requests import numbers, vector_index
 
+from local.base.errors import CommandError
 from local.clients.throttling import Throttler
 from local.data_dir.folder import ClusterFolder
+from router.operations.large import is_large
 from testbed.harness.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 
 PROVISIONED = "ProvisionedThroughputExceededException"
+THROTTLED = "ThrottlingException"
 TIMEOUT_S = 30.0
+# Two write units when packed, and four as numbers.
+VECTOR = numbers(*["0.12345678901234567"] * 300)
 
 
 class Table:
@@ -35,6 +41,9 @@ class Table:
             members["GlobalSecondaryIndexes"] = [{"IndexName": "by_g", "KeySchema": schema("g"), **whole, **units}]
             members["LocalSecondaryIndexes"] = [{"IndexName": "by_l", "KeySchema": schema("pk", "l"), **whole}]
         names = ["pk", "sk"] if plain else ["pk", "sk", "g", "l"]
+        names += [
+            one["AttributeName"] for index in members.get("VectorIndexes", ()) for one in index.get("SearchSchema", ())
+        ]
         self.arn = self.client.create_table(
             TableName=self.name,
             KeySchema=schema("pk", "sk"),
@@ -51,6 +60,16 @@ class Table:
 
     def put(self, name, router=0, **attributes):
         self.clients[router].put_item(TableName=self.name, Item=item(name, **attributes))
+
+    def embed(self, name, tenant):
+        self.client.put_item(TableName=self.name, Item=embedded(name, tenant))
+
+    def search(self, tenant="", router=0, **members):
+        if tenant:
+            members |= {"SearchConditionExpression": "t = :t", "ExpressionAttributeValues": {":t": {"S": tenant}}}
+        return self.clients[router].search_vectors(
+            TableName=self.name, IndexName="near", SearchVector=VECTOR, TopK=9, **members
+        )
 
     def names(self):
         self.throttle("off")
@@ -81,6 +100,28 @@ def schema(*names):
 
 def item(name, **attributes):
     return {key: {"S": value} for key, value in {"pk": str(name), "sk": "s", **attributes}.items()}
+
+
+def embedded(name, tenant):
+    return item(name, t=tenant) | {"v": {"L": VECTOR}}
+
+
+def with_vectors(hashed="t"):
+    index = vector_index("near", hashed=hashed, Dimensions=len(VECTOR))
+    return {"on_demand": True, "plain": True, "VectorIndexes": [index]}
+
+
+def vector_writes(name):
+    """One write of every kind. Each changes an entry of the tenant `hot`, if the item `a` belongs to it."""
+    move = {"UpdateExpression": "SET t = :t", "ExpressionAttributeValues": {":t": {"S": "moved"}}}
+    return [
+        ("put_item", {"TableName": name, "Item": embedded("b", "hot")}),
+        ("batch_write_item", {"RequestItems": {name: [{"PutRequest": {"Item": embedded("c", "hot")}}]}}),
+        ("transact_write_items", {"TransactItems": [{"Put": {"TableName": name, "Item": embedded("d", "hot")}}]}),
+        ("execute_statement", {"Statement": f"UPDATE {name} SET x = 1 WHERE pk = 'a' AND sk = 's'"}),
+        ("update_item", {"TableName": name, "Key": item("a"), **move}),
+        ("delete_item", {"TableName": name, "Key": item("a")}),
+    ]
 
 
 def refusal(call, *arguments, **members):
@@ -331,9 +372,138 @@ def test_dax_passes_throttling_on_and_serves_hits_without_capacity(make_table, d
         assert dax.get_item(TableName=table.name, Key=item("cached"))["Item"] == item("cached")
 
 
+def test_vector_writes_and_searches_are_counted_as_consumed_capacity_reports(make_table):
+    asked, silent, units, size = make_table(**with_vectors()), make_table(**with_vectors()), 0, 0
+    writes = [
+        [("put_item", {"TableName": one.name, "Item": embedded("a", "hot")}), *vector_writes(one.name)]
+        for one in (asked, silent)
+    ]
+    for (operation, request), (_, again) in zip(*writes, strict=True):
+        getattr(silent.client, operation)(**again)
+        consumed = getattr(asked.client, operation)(**request, ReturnConsumedCapacity="INDEXES")["ConsumedCapacity"]
+        (consumed,) = consumed if isinstance(consumed, list) else [consumed]
+        units += consumed["CapacityUnits"]
+        size += consumed["VectorIndexes"]["near"]["VectorWriteRequestBytes"]
+    assert silent.metric("ConsumedWriteCapacityUnits") == units == 16
+    assert silent.metric("VectorWriteRequestBytes", VectorIndexName="near") == size
+    searched = silent.search("hot", ReturnConsumedCapacity="TOTAL")["ConsumedCapacity"]["VectorSearchRequestBytes"]
+    assert silent.metric("VectorSearchRequestBytes", VectorIndexName="near") == searched
+    assert silent.metric("ConsumedReadCapacityUnits") == silent.metric("VectorSearchRequestBytes") == 0
+    dimensions = [{"Name": "TableName", "Value": silent.name}, {"Name": "VectorIndexName", "Value": "near"}]
+    listed = silent.cluster.client("cloudwatch").list_metrics(Dimensions=dimensions)["Metrics"]
+    assert [one["Dimensions"] for one in listed] == [dimensions] * 2
+
+
+def test_a_frozen_table_admits_vectors_by_their_packed_size_and_can_always_be_searched(make_table):
+    table = make_table(**with_vectors())
+    table.freeze(6)
+    table.transact(embedded("a", "hot"))
+    assert [outcome(table.embed, name, "hot") for name in "bc"] == ["ok", THROTTLED]
+    table.freeze(0)
+    table.search("hot")
+
+
+def test_features_for_capacity_units_refuse_a_vector_index(make_table):
+    table = make_table(**with_vectors())
+    insights = refusal(
+        table.client.update_contributor_insights,
+        TableName=table.name,
+        IndexName="near",
+        ContributorInsightsAction="ENABLE",
+    )
+    scaling = refusal(
+        table.cluster.client("application-autoscaling").register_scalable_target,
+        ServiceNamespace="dynamodb",
+        ResourceId=f"table/{table.name}/index/near",
+        ScalableDimension="dynamodb:index:ReadCapacityUnits",
+    )
+    assert all("vector index" in one["Error"]["Message"] for one in (insights, scaling))
+    assert "near is a vector index" in table.cluster.command("keys", table.name, "--index", "near").stderr
+    with pytest.raises(CommandError, match="near is a vector index"):
+        table.freeze(1, index="near")
+
+
+def test_dax_writes_to_a_vector_index_but_does_not_read_it(make_table, dax_cluster):
+    table = make_table(dax_cluster, **with_vectors())
+    by_tenant = {"KeyConditionExpression": "t = :t", "ExpressionAttributeValues": {":t": {"S": "hot"}}}
+    with dax_client(dax_cluster, node=dax_cluster.dax_leader()) as dax:
+        dax.put_item(TableName=table.name, Item=embedded("a", "hot"))
+        for operation, request in vector_writes(table.name):
+            if operation != "execute_statement":
+                assert getattr(dax, operation)(**request, ReturnConsumedCapacity="INDEXES")["ConsumedCapacity"]
+        assert outcome(dax.put_item, TableName=table.name, Item=item("e", v="text")) == "ValidationException"
+        for name, read, members in (("Query", dax.query, by_tenant), ("Scan", dax.scan, {})):
+            response = refusal(read, TableName=table.name, IndexName="near", **members)
+            assert f"{name} operation not supported" in response["Error"]["Message"]
+    wait_until(
+        lambda: {one["Item"]["pk"]["S"] for one in table.search("hot")["SearchResults"]} == set("bcd"),
+        what="the entries",
+        timeout_s=TIMEOUT_S,
+    )
+
+
 @pytest.fixture(scope="module")
 def throttled_cluster(make_cluster):
-    return make_cluster(routers=2, overrides={"partitions": {"count": 1}, "capacity": {"throttling": True}})
+    # One request exhausts a HASH value for more than a minute, and a search can examine only one vector.
+    capacity = {"throttling": True, "vector_search_bytes": 10, "vector_write_bytes": 10}
+    overrides = {"partitions": {"count": 1}, "capacity": capacity, "vectors": {"search_bytes_max": 2000}}
+    return make_cluster(routers=2, overrides=overrides)
+
+
+def wait_for(code, call, *arguments, **members):
+    wait_until(lambda: outcome(call, *arguments, **members) == code, what=code, timeout_s=TIMEOUT_S)
+
+
+@pytest.mark.parametrize("hashed", ["t", ""])
+def test_an_exhausted_hash_value_refuses_every_write_that_would_change_it(make_table, throttled_cluster, hashed):
+    table = make_table(throttled_cluster, **with_vectors(hashed))
+    table.embed("a", "hot")
+    wait_for(THROTTLED, lambda: table.embed(uuid.uuid4(), "hot"))
+    for operation, request in vector_writes(table.name):
+        response = refusal(getattr(table.client, operation), **request)
+        if operation.startswith("transact"):
+            assert cancellations(response) == ["ThrottlingError"]
+        else:
+            reason = {"reason": "IndexWriteKeyRangeThroughputExceeded", "resource": f"{table.arn}/index/near"}
+            assert response["throttlingReasons"] == [reason]
+            assert "vector index" in response["Error"]["Message"]
+    table.put("without a vector", t="hot")
+    assert outcome(table.embed, "other", "cold") == ("ok" if hashed else THROTTLED)
+    assert table.client.get_item(TableName=table.name, Key=item("a"), ConsistentRead=True)["Item"] == embedded(
+        "a", "hot"
+    )
+    assert not table.names() & set("bcd")
+    table.embed("while throttling is off", "hot")
+
+
+def test_a_change_of_the_hash_value_is_charged_to_both_values(make_table, throttled_cluster):
+    table = make_table(throttled_cluster, **with_vectors())
+    table.throttle("off")
+    table.embed("a", "old")
+    table.throttle()
+    table.embed("a", "new")
+    # Charges reach the buckets in order.
+    wait_for(THROTTLED, lambda: table.embed(uuid.uuid4(), "later"))
+    assert [outcome(table.embed, "b", tenant) for tenant in ("old", "new")] == [THROTTLED] * 2
+
+
+@pytest.mark.parametrize("hashed", ["t", ""])
+def test_searches_share_a_limit_across_routers_even_if_they_are_too_large(make_table, throttled_cluster, hashed):
+    table, tenant = make_table(throttled_cluster, **with_vectors(hashed)), hashed and "hot"
+    table.throttle("off")
+    table.transact(embedded("a", "hot"), embedded("b", "hot"))
+    wait_for("ValidationException", table.search, tenant)
+    table.throttle()
+    assert [outcome(table.search, tenant) for _ in range(2)] == ["ValidationException", THROTTLED]
+    (reason,) = refusal(table.search, tenant, router=1)["throttlingReasons"]
+    assert reason == {"reason": "IndexReadKeyRangeThroughputExceeded", "resource": f"{table.arn}/index/near"}
+    assert table.metric("ThrottledRequests", Operation="SearchVectors") >= 1
+    if hashed:
+        assert [outcome(table.search, "cold") for _ in range(2)] == ["ok", THROTTLED]
+        names = {f"#{name}": name + "," * 50_000 for name in "abc"}
+        assert is_large(str(names).encode()), "the request is parsed in a thread"
+        long = {"ProjectionExpression": ",".join(names), "ExpressionAttributeNames": names}
+        assert [outcome(table.search, "other", **long) for _ in range(2)] == ["ok", THROTTLED]
 
 
 def test_a_restore_fills_a_table_of_one_unit_at_full_speed(make_table, throttled_cluster):

@@ -110,6 +110,7 @@ def test_defaults_are_the_documented_ones() -> None:
         },
         "background": {"ttl_sweep_interval_ms": 60000},
         "membership": {"replace_after_ms": 300000, "copy_bytes_per_s": 4194304, "rebuild_bytes_per_s": 16777216},
+        "vectors": {"search_bytes_max": 536870912, "creating_ms": 2000, "backfilling_ms": 6000},
         "streams": {
             "retention_ms": 86400000,
             "delay_ms": 0,

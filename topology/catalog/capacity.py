@@ -13,6 +13,7 @@ import orjson
 from dynamo.indexes import IndexDefinition
 from dynamo.requests.throughput import PAY_PER_REQUEST
 from dynamo.throttling import Limit
+from dynamo.vectors import VectorDefinition
 from topology.catalog.tables import TableInfo
 from topology.settings.capacity import CapacitySettings
 from wire import catalog_pb2 as pb
@@ -20,6 +21,8 @@ from wire import catalog_pb2 as pb
 # The last byte of a key's hash selects its slice.
 SLICES_MAX: Final = 256
 _HASH_END: Final = 15
+# The HASH values of a vector index share this many buckets, so that all their levels fit in one item.
+VECTOR_RANGES: Final = 4096
 
 
 class Capacity(NamedTuple):
@@ -101,6 +104,18 @@ def rules_of(capacity: Capacity, settings: CapacitySettings, partitions: int, pe
     units = settings.key_range_write_units if capacity.is_write else settings.key_range_read_units
     slices = min(SLICES_MAX, ceil(max(ceiling, capacity.warm) / units / max(1, partitions)))
     return Rules(tuple(whole), Rule(Limit.KEY_RANGE, units, units), slices)
+
+
+def vector_rules_of(vector: VectorDefinition, settings: CapacitySettings, *, is_write: bool) -> Rules:
+    """Return the rate limits for a vector index, whose units are bytes."""
+    rate = float(settings.vector_write_bytes if is_write else settings.vector_search_bytes)
+    total = rate * VECTOR_RANGES if vector.hash_name else rate
+    return Rules((Rule(Limit.KEY_RANGE, total, total),), Rule(Limit.KEY_RANGE, rate, rate), 1)
+
+
+def vector_range_of(key: bytes) -> int:
+    """Return the key range of a HASH value in a vector index. `key` starts with the value's ring hash."""
+    return (key[_HASH_END - 1] << 8 | key[_HASH_END]) % VECTOR_RANGES
 
 
 def key_range_of(partition: int, key: bytes, slices: int) -> int:

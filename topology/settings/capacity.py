@@ -9,6 +9,7 @@ from pydantic import Field
 from topology.settings.values import Section
 
 _Units = Annotated[int, Field(ge=1, le=1_000_000_000)]
+_Bytes = Annotated[int, Field(ge=1, le=1 << 40)]
 _Seconds = Annotated[int, Field(ge=1, le=3600)]
 _Periods = Annotated[int, Field(ge=1, le=60)]
 
@@ -25,6 +26,8 @@ class CapacitySettings(Section):
     on_demand_write_units: _Units = 4000
     peak_age_s: _Seconds = 1800
     table_quota_units: _Units = 40_000
+    vector_search_bytes: _Bytes = 1 << 30
+    vector_write_bytes: _Bytes = 10 << 20
     save_interval_ms: Annotated[int, Field(ge=100, le=3_600_000)] = 5000
     history_hours: Annotated[int, Field(ge=1, le=360)] = 24
     scaling_period_s: _Seconds = 60
