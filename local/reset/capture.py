@@ -76,7 +76,8 @@ def _settled(client: DynamoClient, name: str) -> Json | None:
     for _ in client.attempts():
         if (table := client.describe(name)) is None:
             return None
-        states = {table["TableStatus"], *(one["IndexStatus"] for one in table.get("GlobalSecondaryIndexes", ()))}
+        indexes = [*table.get("GlobalSecondaryIndexes", ()), *table.get("VectorIndexes", ())]
+        states = {table["TableStatus"], *(one["IndexStatus"] for one in indexes)}
         states.update(one["ReplicaStatus"] for one in table.get("Replicas", ()))
         if not states & {"CREATING", "UPDATING", "DELETING"}:
             return table

@@ -23,6 +23,7 @@ _WHOLE_NUMBER: Final = re.compile(r"(-?[0-9]{1,19})(?:\.0{1,2})?")
 _WRAPPERS: Final = ("Table", "TableDescription")
 _DESCRIBED: Final = ("TableName", "AttributeDefinitions", "KeySchema", "StreamSpecification")
 _DESCRIBED_INDEX: Final = ("IndexName", "KeySchema", "Projection")
+_VECTOR_INDEX: Final = ("IndexName", "VectorAttribute", "Dimensions", "DistanceFunction", "SearchSchema", "Projection")
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,6 +168,7 @@ def _read_description(table: Node) -> Definition:
         "BillingMode": mode,
         "LocalSecondaryIndexes": local or None,
         "GlobalSecondaryIndexes": others or None,
+        "VectorIndexes": [picked(index, _VECTOR_INDEX) for index in table["VectorIndexes"].elements()] or None,
         "TableClass": table["TableClassSummary"]["TableClass"].value,
         "SSESpecification": {"Enabled": True} if table["SSEDescription"]["SSEType"].value == "KMS" else None,
     }

@@ -49,7 +49,7 @@ class TableItems:
         self._budget = budget
         schema = definition.parsed.key_schema
         indexes = [
-            IndexDefinition(0, one.name, one.kind, schema, one.partition, one.sort, None)
+            IndexDefinition(0, one.name, one.kind, schema, one.partition, one.sort, None, vector=one.vector)
             for one in definition.parsed.indexes
         ]
         self.rules = ItemRules(schema, indexes)
@@ -101,6 +101,8 @@ class TableItems:
             raise refusal(where(), f"table {self.definition.table.name!r}: {reason}")
         self._records[put.key] = put.record, file
         for index in self.rules.indexes:
+            if index.vector is not None and index.vector.attribute not in item:
+                continue
             if index.kind is IndexKind.GLOBAL and all(key.name in item for key in (*index.partition, *index.sort)):
                 self._index_counts[index.name] += 1
 

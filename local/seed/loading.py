@@ -17,6 +17,7 @@ from dynamo.arns import table_arn
 from dynamo.limits import TAGS_PER_TABLE_MAX
 from local.base.errors import CommandError
 from local.clients.dynamo_client import CONNECTIONS_MAX, DynamoClient, Rejected
+from local.clients.status_probe import NodeProbe
 from local.clients.throttling import Throttler
 from local.data_dir.folder import ClusterFolder
 from local.security.credentials import DEFAULT_REGION
@@ -26,7 +27,9 @@ from local.seed.reading import read_source
 from local.seed.remembered import Source, environment_region, loading, remembered_region, remembered_seed
 from runtime.json_type import Json
 from runtime.texts import printable
+from topology.settings.certificates import operator_certificates
 from topology.settings.cluster import ClusterSettings
+from topology.status.snapshot import Snapshot
 
 INCOMPLETE_TAG: Final = "trizone:seed-incomplete"
 _BATCH_ITEMS: Final = 25
@@ -125,8 +128,8 @@ class SeedLoader:
         ):
             loads: dict[str, _Load] = {}
             for name, client in clients.items():
-                throttler = Throttler(self._cluster_of(client.region)) if is_throttled else None
-                loads[name] = _Load(client, batch_pool, throttler, has_regions=not self._settings.shared_region)
+                cluster, has_regions = self._cluster_of(client.region), not self._settings.shared_region
+                loads[name] = _Load(cluster, client, batch_pool, is_throttled=is_throttled, has_regions=has_regions)
             try:
                 results = list(table_pool.map(lambda table: loads[table.region].table(table, emptied), seed.tables))
             except BaseException:
@@ -147,9 +150,16 @@ def _region_of(settings: ClusterSettings, wanted: str) -> str:
 
 class _Load:
     def __init__(
-        self, client: DynamoClient, pool: ThreadPoolExecutor, throttler: Throttler | None, *, has_regions: bool
+        self,
+        cluster: ClusterFolder,
+        client: DynamoClient,
+        pool: ThreadPoolExecutor,
+        *,
+        is_throttled: bool,
+        has_regions: bool,
     ) -> None:
-        self._throttler = throttler
+        self._cluster = cluster
+        self._throttler = Throttler(cluster) if is_throttled else None
         self._client = client
         self._pool = pool
         self._has_regions = has_regions
@@ -233,15 +243,31 @@ class _Load:
         return sum(page["Count"] for page in self._client.pages("Scan", Select="COUNT", **request))
 
     def _wait_for_index(self, table: SeedTable, index: str, count: int) -> None:
-        """Wait until a global index has `count` items, because a test may query it right after the load."""
+        """Wait until an index has `count` items, because a test may read it right after the load."""
+        is_vector = any(one["IndexName"] == index for one in table.request.get("VectorIndexes", ()))
         for _ in self._client.attempts():
-            missing = count - self._count(TableName=table.name, IndexName=index)
+            if not is_vector:
+                missing = count - self._count(TableName=table.name, IndexName=index)
+            elif self._are_indexes_current():
+                return
+            else:
+                # A vector index cannot be scanned. Its ItemCount is seconds behind, but is available even if the nodes
+                # are unreachable from here or other clients keep the indexes busy.
+                described = (self._client.describe(table.name) or {}).get("VectorIndexes", ())
+                missing = count - sum(one["ItemCount"] for one in described if one["IndexName"] == index)
             # If TTL is already enabled, it may have deleted some of the items.
             if missing > 0 and table.ttl_attribute:
                 missing -= len(table.records) - self._count(TableName=table.name, ConsistentRead=True)
             if missing <= 0:
                 return
         raise CommandError(f"the index {index} did not receive its items in time", hint="remove any index delay")
+
+    def _are_indexes_current(self) -> bool:
+        """Whether the leaders of all partitions report that they have delivered every index update."""
+        settings = self._cluster.settings()
+        with NodeProbe(settings.nodes, self._cluster.cluster_id(), operator_certificates(settings)) as probe:
+            now = Snapshot(one.status for one in probe.query_members() if one.status is not None)
+        return now.has_majority and not now.missing_leaders() and not now.missing_index_updates()
 
     def _enable_ttl(self, table: SeedTable) -> None:
         wanted = {"AttributeName": table.ttl_attribute, "Enabled": True}

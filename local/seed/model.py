@@ -26,7 +26,7 @@ class SeedTable:
     replicas: Replicas = Replicas()
     # The items (dynamo.records). Their keys are unique.
     records: tuple[bytes, ...] = field(default=(), repr=False)
-    # The number of items in each global index that has any.
+    # The number of items in each global or vector index that has any.
     index_counts: dict[str, int] = field(default_factory=dict)
     # Empty for the region that is seeded.
     region: str = ""

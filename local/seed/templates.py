@@ -16,7 +16,14 @@ from local.seed.model import Replicas
 from local.seed.nodes import Node, strings_in
 
 # Properties that have the same form in CreateTable.
-_COMMON: Final = ("AttributeDefinitions", "KeySchema", "BillingMode", "LocalSecondaryIndexes", "WarmThroughput")
+_COMMON: Final = (
+    "AttributeDefinitions",
+    "KeySchema",
+    "BillingMode",
+    "LocalSecondaryIndexes",
+    "VectorIndexes",
+    "WarmThroughput",
+)
 _TABLE: Final = (*_COMMON, "ProvisionedThroughput", "OnDemandThroughput", "TableClass", "DeletionProtectionEnabled")
 _INDEX: Final = ("IndexName", "KeySchema", "Projection", "WarmThroughput")
 _TABLE_INDEX: Final = (*_INDEX, "ProvisionedThroughput", "OnDemandThroughput")

@@ -9,6 +9,8 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from in_process_cli import run_trizone
+from vector_requests import numbers
 
 from dynamo.limits import TAGS_PER_TABLE_MAX
 from dynamo.records import encode_record
@@ -59,6 +61,21 @@ def test_a_seed_is_usable_on_return_and_a_second_load_changes_nothing(
     east.delete_item(TableName="orders-dev", Key={"customer": {"S": "ann"}, "number": {"N": "0"}})
     assert load_seed(seed, root).kept == ("orders-dev", "Sessions")
     assert east.scan(TableName="orders-dev", ConsistentRead=True)["Count"] == 59
+
+
+def test_a_load_waits_for_a_vector_index_that_lags(root: ClusterFolder, regions: LocalRegions, tmp_path: Path) -> None:
+    (tmp_path / "notes.json").write_text(json.dumps([{"id": str(n), "tenant": "t", "v": [1, n]} for n in range(30)]))
+    east, data = regions.dynamodb(EAST), regions.clusters[EAST].data
+    assert run_trizone("index", "delay", "500", "--data", data).code == 0
+    try:
+        load_seed(read_seed([SEEDS / "vectors.yaml", tmp_path]), root)
+        tenant = {"SearchConditionExpression": "tenant = :t", "ExpressionAttributeValues": {":t": {"S": "t"}}}
+        found = east.search_vectors(
+            TableName="notes", IndexName="similar", SearchVector=numbers(1, 0), TopK=99, **tenant
+        )
+        assert len(found["SearchResults"]) == 30
+    finally:
+        assert run_trizone("index", "delay", "0", "--data", data).code == 0
 
 
 def test_a_global_table_has_its_items_in_every_replica(

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from vector_requests import vector_index
 
 from dynamo.records import record_json
 from local.base.errors import EXIT_USAGE, CommandError
@@ -24,6 +25,7 @@ STOCK = (SEEDS / "create_table.json").read_text()
 TEMPLATE = (SEEDS / "template.yaml").read_text(encoding="utf-8")
 WORKBENCH = (SEEDS / "workbench.json").read_text(encoding="utf-8")
 GLOBAL = (SEEDS / "global.template.json").read_text()
+VECTORS = (SEEDS / "vectors.yaml").read_text()
 ITEM = '{"id": {"S": "é"}, "count": {"N": "3"}}'
 Files = dict[str, str | bytes]
 
@@ -261,3 +263,32 @@ def test_a_file_that_cannot_be_read_is_named(tmp_path: Path) -> None:
     for name, cause in {"pipe": "not a regular file", "gone": "No such file", "nothing": "has no files"}.items():
         with pytest.raises(CommandError, match=f"{name}: .*{cause}"):
             read_seed([tmp_path / name])
+
+
+def test_each_format_keeps_vector_indexes(tmp_path: Path) -> None:
+    request = tables_of(tmp_path, {"t.yaml": VECTORS})["notes"].request
+    index = vector_index("similar", hashed="tenant")
+    resource = {"Type": "AWS::DynamoDB::GlobalTable", "Properties": request | {"Replicas": [{"Region": "eu-west-1"}]}}
+    for name, document in {
+        "request.json": request,
+        "described.json": {"Table": request | {"VectorIndexes": [index | {"IndexStatus": "ACTIVE", "ItemCount": 3}]}},
+        "global.json": {"Resources": {"Notes": resource}},
+        "serverless.yml": {"service": "s", "provider": {"name": "aws"}, "resources": {"Resources": {"N": resource}}},
+    }.items():
+        assert tables_of(tmp_path, {name: json.dumps(document)})["notes"].request["VectorIndexes"] == [index], name
+
+
+def test_a_vector_index_expects_only_the_items_with_a_vector_and_a_hash_value(tmp_path: Path) -> None:
+    items = [{"id": "a", "tenant": "t", "v": [1e-7, 2]}, {"id": "b", "tenant": "t"}, {"id": "c", "v": [1, 2]}]
+    notes = tables_of(tmp_path, {"t.yaml": VECTORS, "notes.json": json.dumps(items)})["notes"]
+    assert notes.index_counts == {"similar": 1}
+
+
+@pytest.mark.parametrize(
+    ("vector", "reason"), [("[1]", "Expected: 2, Actual: 1"), ('[1, "2"]', "v[1]"), ("[1e39, 0]", "valid range")]
+)
+def test_a_bad_vector_is_refused_at_its_line(tmp_path: Path, vector: str, reason: str) -> None:
+    items = f'[{{"id": "a"}},\n{{"id": "b",\n"v": {vector}}}]'
+    refusal = refusal_of(tmp_path, {"t.yaml": VECTORS, "notes.json": items})
+    assert refusal.startswith("notes.json:3")
+    assert reason in refusal

@@ -282,9 +282,10 @@ def test_the_environment_overrides_only_defaults(tmp_path: Path) -> None:
     assert (seed.variables, seed.unset_variables) == ({"TF_VAR_a": '["set"]'}, ("TF_VAR_c",))
 
 
-def test_a_replica_that_is_a_resource_causes_a_warning(tmp_path: Path) -> None:
-    (warning,) = seed_of(tmp_path, {"main.tf": 'resource "aws_dynamodb_table_replica" "a" {}\n' + table()}).warnings
-    assert "main.tf:1: aws_dynamodb_table_replica.a was skipped" in warning
+@pytest.mark.parametrize("kind", ["aws_dynamodb_table_replica", "aws_dynamodb_vector_index"])
+def test_a_part_that_is_a_resource_causes_a_warning(tmp_path: Path, kind: str) -> None:
+    (warning,) = seed_of(tmp_path, {"main.tf": f'resource "{kind}" "a" {{}}\n' + table()}).warnings
+    assert f"main.tf:1: {kind}.a was skipped" in warning
 
 
 def test_the_extension_must_be_the_one_that_terraform_reads(tmp_path: Path) -> None:

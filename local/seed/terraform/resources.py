@@ -26,11 +26,13 @@ from local.seed.terraform.tables import IGNORED, MODULE_INPUTS, read_table
 from topology.settings.yaml_lines import Path as ValuePath
 
 _ITEM: Final = "aws_dynamodb_table_item"
-# Resources that add a part to a table, each with the equivalent block inside `aws_dynamodb_table`.
+_OWN_BLOCKS: Final = "a seed reads only a table's own {} blocks"
+# Resources that add a part to a table, each with the reason why it is skipped.
 _SEPARATE_PARTS: Final = {
-    "aws_dynamodb_global_secondary_index": "global_secondary_index",
-    "aws_dynamodb_global_table": "replica",
-    "aws_dynamodb_table_replica": "replica",
+    "aws_dynamodb_global_secondary_index": _OWN_BLOCKS.format("global_secondary_index"),
+    "aws_dynamodb_global_table": _OWN_BLOCKS.format("replica"),
+    "aws_dynamodb_table_replica": _OWN_BLOCKS.format("replica"),
+    "aws_dynamodb_vector_index": "to seed a vector index, define its table in a CreateTable request or a template",
 }
 _TABLE_SOURCE: Final = re.compile(r"dynamo(?:db)?(?:[-_]tables?)?(?![\w-])", re.IGNORECASE)
 _TABLE_BLOCK: Final = re.compile(rb'aws_dynamodb_table["\s]')
@@ -108,9 +110,9 @@ class _Finder:
                     self._items += map(_item, module.instances(block).values())
                 except Unknown as error:
                     self._inputs.warn(f"{error}; {module.prefix}{'.'.join(block.words[1:])} was skipped")
-            elif block.words[0] == "resource" and (part := _SEPARATE_PARTS.get("".join(block.words[1:2]))):
+            elif block.words[0] == "resource" and (reason := _SEPARATE_PARTS.get("".join(block.words[1:2]))):
                 place, address = f"{block.part.file}:{block.part.line}", ".".join(block.words[1:])
-                self._inputs.warn(f"{place}: {address} was skipped; a seed reads only a table's own {part} blocks")
+                self._inputs.warn(f"{place}: {address} was skipped; {reason}")
             elif block.words[0] == "module":
                 self._add_call(module, block)
 
