@@ -29,7 +29,14 @@ _MEMBERS_MAX: Final = 25
 _DEPTH_MAX: Final = 8
 # The limit for the part of `text` that lists tables, keys and expressions.
 _TEXT_CHARACTERS_MAX: Final = 300
-_PREFIXES: Final = {"key_condition": "WHERE ", "update": "", "condition": "IF ", "filter": "FILTER ", "statement": ""}
+_PREFIXES: Final = {
+    "key_condition": "WHERE ",
+    "search_condition": "WHERE ",
+    "update": "",
+    "condition": "IF ",
+    "filter": "FILTER ",
+    "statement": "",
+}
 
 
 def entry_of(record: Record, number: int, router: str) -> Json:
@@ -60,7 +67,7 @@ def entry_of(record: Record, number: int, router: str) -> Json:
         "expressions": _expressions(parts),
         "values": _shortened(_values(parts), _VALUE_CHARACTERS_MAX),
         "consistent": known.consistent,
-        "limit": limit if type(limit := request.get("Limit")) is int else None,
+        "limit": limit if type(limit := request.get("Limit", request.get("TopK"))) is int else None,
         "start_key": _shortened(request.get("ExclusiveStartKey"), _KEY_CHARACTERS_MAX) or _token(request),
         "last_key": response.get("LastEvaluatedKey") or _token(response),
         "outcome": record.outcome,
@@ -138,6 +145,8 @@ def _values(parts: list[Part]) -> list[Any] | Json:
 def _items(response: Json, parts: list[Part]) -> list[tuple[str, Json]]:
     """Return the items in a read's response, each with the name of its table."""
     responses, table = response.get("Responses"), parts[0].table if parts else ""
+    if "SearchResults" in response:
+        return [(table, one["Item"]) for one in response["SearchResults"]]
     if isinstance(responses, dict):
         return [(name.rpartition("/")[2], item) for name, items in responses.items() for item in items]
     if isinstance(responses, list):

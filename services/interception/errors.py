@@ -17,11 +17,12 @@ def throttling_reasons(tables: Sequence[TableInfo], facts: RequestFacts) -> list
     """Return a plausible reason for each table: exhausted capacity if provisioned, a hot key range if on-demand."""
     reasons = []
     for table in tables:
-        is_index = any(index.name == facts.index for index in table.global_indexes)
+        is_vector = any(index.name == facts.index for index in table.vector_indexes)
+        is_index = is_vector or any(index.name == facts.index for index in table.global_indexes)
         arn = table_arn(table.region, table.name) + (f"/index/{facts.index}" if is_index else "")
         is_on_demand = table.settings.get("BillingMode") == "PAY_PER_REQUEST"
         limit = Limit.KEY_RANGE if is_on_demand else Limit.PROVISIONED
-        reasons.append(Reason(arn, is_index, facts.is_write, is_on_demand, limit))
+        reasons.append(Reason(arn, is_index, facts.is_write, is_on_demand, limit, is_vector))
     return reasons
 
 

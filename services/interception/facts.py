@@ -26,12 +26,14 @@ INVOKE_FUNCTION: Final = "InvokeFunction"
 
 ITEM_WRITES: Final = ("PutItem", "UpdateItem", "DeleteItem")
 PAGED: Final = ("Query", "Scan", "ExecuteStatement")
+INDEX_READS: Final = (*PAGED, "SearchVectors")
 _WRITES: Final = (*ITEM_WRITES, "BatchWriteItem", "TransactWriteItems")
-_READS: Final = frozenset(("GetItem", "BatchGetItem", "Query", "Scan", "TransactGetItems"))
+_READS: Final = frozenset(("GetItem", "BatchGetItem", "Query", "Scan", "SearchVectors", "TransactGetItems"))
 _TRANSACTIONS: Final = frozenset(("TransactGetItems", "TransactWriteItems", "ExecuteTransaction"))
 # For each kind of expression, its request field followed by the legacy fields that it replaces.
 _EXPRESSIONS: Final = {
     "key_condition": ("KeyConditionExpression", "KeyConditions"),
+    "search_condition": ("SearchConditionExpression",),
     "update": ("UpdateExpression", "AttributeUpdates"),
     "condition": ("ConditionExpression", "Expected"),
     "filter": ("FilterExpression", "QueryFilter", "ScanFilter"),

@@ -14,7 +14,7 @@ from dynamo.requests import operation_names
 from runtime.spelling import did_you_mean
 from runtime.texts import printable
 from services.interception.errors import ERRORS
-from services.interception.facts import INVOKE_FUNCTION, ITEM_WRITES, KINDS, PAGED, RequestFacts
+from services.interception.facts import INDEX_READS, INVOKE_FUNCTION, ITEM_WRITES, KINDS, PAGED, RequestFacts
 
 SECONDS_MAX: Final = 86_400
 DELAY_MS_MAX: Final = 60_000
@@ -27,7 +27,7 @@ _WRITING: Final = (*ITEM_WRITES, "TransactWriteItems", "ExecuteStatement", "Exec
 _OPERATIONS: Final = {
     "lost-response": (*_WRITING, "BatchWriteItem", "BatchExecuteStatement"),
     "stale-read": ("GetItem", "BatchGetItem", *PAGED, "BatchExecuteStatement"),
-    "index-lag": PAGED,
+    "index-lag": INDEX_READS,
     "short-page": PAGED,
     "unprocessed": ("BatchGetItem", "BatchWriteItem"),
     "reorder": ("BatchGetItem",),
@@ -114,7 +114,7 @@ def _contradiction(rule: Rule) -> str:
         return f"{kind} does not apply to {operation}, only to {', '.join(_OPERATIONS[kind])}"
     if kind not in _OPERATIONS and operation not in (known := operation_names() | operation_names("dynamodbstreams")):
         return f"unknown operation {operation!r}{did_you_mean(operation, known)}"
-    return f"{operation} does not read an index" if rule.index and operation not in PAGED else ""
+    return f"{operation} does not read an index" if rule.index and operation not in INDEX_READS else ""
 
 
 class RuleState:

@@ -88,15 +88,16 @@ def test_awkward_tests_are_explored_or_named_and_pytest_reports_only_the_first_r
     options = "-W error -n 2 --junitxml=own.xml --trizone-json=found.json --trizone-junit reports/found.xml"
     ended = run(project, f"pytest --trizone-explore {options}")
     assert ended.returncode == 1
-    assert "1 failed, 9 passed" in ended.stdout
+    assert "1 failed, 10 passed" in ended.stdout
     assert 'stored: {"id": {"S": "taken"}}' in ended.stdout
     assert "fixture noise" not in ended.stdout.partition("FAILURES")[0]
     assert len(ElementTree.parse(project / "own.xml").findall(".//failure")) == 1
-    assert len(ElementTree.parse(project / "reports" / "found.xml").findall(".//failure")) == 2
+    assert len(ElementTree.parse(project / "reports" / "found.xml").findall(".//failure")) == 3
     report = json.loads((project / "found.json").read_text())
     assert {(one["verdict"], one["name"]) for one in report["results"] if one["verdict"] != "advice"} == {
         ("finding", "lost-response UpdateItem shop.py::count_visit"),
         ("finding", "stale-read GetItem shop.py::_load"),
+        ("finding", "index-lag SearchVectors shop.py::add_unless_similar"),
         ("accepted", "lost-response PutItem shop.py::register"),
         ("flaky", "lost-response DeleteItem shop.py::take"),
         ("not-handled", "conflict TransactWriteItems shop.py::archive"),

@@ -22,6 +22,7 @@ from botocore.exceptions import ClientError, EndpointConnectionError
 from plugin_helpers import ORDERS, add_replica, as_a_test, count_of, increment, options, order, trizone
 from pytest_trizone.control import Control
 from pytest_trizone.shared import SharedCluster
+from vector_requests import numbers
 
 from local.clients.request_faults import RequestFaults
 from local.data_dir.folder import ClusterFolder
@@ -373,3 +374,36 @@ def test_only_lasting_rules_for_requests_outlive_a_test(shared: SharedCluster) -
         assert cluster.client.list_tables()["TableNames"] == []
         control.call("heal", fault=lasting)
         assert control.call("injections", fault=lasting) == {"count": 1}
+
+
+def test_a_seeded_vector_index_is_reset_lags_and_gets_faults(shared: SharedCluster, tmp_path: Path) -> None:
+    seed, vector = [Path(__file__).parents[1] / "local" / "seeds" / "vectors.yaml", tmp_path], range(4096)
+    (tmp_path / "notes.json").write_text(json.dumps({"id": "a", "tenant": "t", "v": list(vector)}))
+    request = {"TableName": "notes", "IndexName": "similar", "SearchVector": numbers(*vector), "TopK": 9}
+    request |= {"SearchConditionExpression": "tenant = :t", "ExpressionAttributeValues": {":t": {"S": "t"}}}
+
+    def put(key: str) -> None:
+        client.put_item(TableName="notes", Item={"id": {"S": key}, "tenant": {"S": "t"}, "v": {"L": numbers(*vector)}})
+
+    def found() -> str:
+        return "".join(sorted(one["Item"]["id"]["S"] for one in client.search_vectors(**request)["SearchResults"]))
+
+    with as_a_test(shared, seed, Dimensions="4096") as cluster:
+        client = cluster.client_for(config=NO_RETRIES)
+        with cluster.delay_indexes():
+            put("b")
+            assert found() == "a"
+        cluster.settle()
+        with cluster.request_fault("index-lag", operation="SearchVectors", index="similar"):
+            put("c")
+            assert [found(), found()] == ["ab", "abc"]
+        logged = cluster.requests[-1]
+        assert "SearchVectors notes/similar WHERE tenant = :t -> ok 3/3 items" in logged.text
+        assert (logged.limit, list(logged.faults)) == (9, ["index-lag", "throttle", "error", "delay"])
+        assert max(map(len, trizone("requests", "--json").splitlines()[-3:])) < 2000
+        for kind, code in (("throttle", "ThrottlingException.*vector index"), ("error", "InternalServerError")):
+            with cluster.request_fault(kind, index="similar"), pytest.raises(ClientError, match=code):
+                found()
+    with as_a_test(shared, seed, Dimensions="4096") as cluster:
+        client = cluster.client
+        assert found() == "a"

@@ -34,6 +34,22 @@ def test_on_another_thread(table):
         assert pool.submit(shop.save_and_load, table, "ada").result()
 
 
+@pytest.fixture(scope="module")
+def notes():
+    table = shop.create_table("notes")
+    index = {"IndexName": "similar", "VectorAttribute": {"AttributeName": "v"}, "Dimensions": 2}
+    index |= {"DistanceFunction": "COSINE", "Projection": {"ProjectionType": "ALL"}}
+    table.update(VectorIndexUpdates=[{"Create": index}])
+    return table
+
+
+def test_searching_for_its_own_write(notes, trizone_cluster):
+    shop.add_unless_similar(notes, "first", [1, 2])
+    trizone_cluster.settle()
+    shop.add_unless_similar(notes, "second", [2, 4])
+    assert notes.scan(ConsistentRead=True)["Count"] == 1
+
+
 def test_that_passes_only_once(table):
     runs.append(shop.take(table, "ada"))
     assert len(runs) == 1

@@ -45,3 +45,9 @@ def take(table, name):
 
 def archive(table, name):
     table.meta.client.transact_write_items(TransactItems=[{"Delete": {"TableName": table.name, "Key": {"id": name}}}])
+
+
+def add_unless_similar(table, name, vector):
+    found = table.meta.client.search_vectors(TableName=table.name, IndexName="similar", SearchVector=vector, TopK=1)
+    if all(one["Score"] > 0.1 for one in found["SearchResults"]):
+        table.put_item(Item={"id": name, "v": vector})
