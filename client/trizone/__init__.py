@@ -10,6 +10,7 @@ from trizone.credentials import Credentials
 from trizone.hooks import Hooks, OpenTelemetryHooks
 from trizone.ranges import Items, Page
 from trizone.sync import Client, SyncItems
+from trizone.vectors import Match, VectorIndex, vector
 
 __all__ = [
     "AsyncClient",
@@ -19,10 +20,13 @@ __all__ = [
     "Credentials",
     "Hooks",
     "Items",
+    "Match",
     "OpenTelemetryHooks",
     "Page",
     "SyncChanges",
     "SyncItems",
+    "VectorIndex",
     "actions",
     "errors",
+    "vector",
 ]

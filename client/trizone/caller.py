@@ -64,7 +64,7 @@ class Kind(Enum):
 
 _SINGLE_WRITES = frozenset(("PutItem", "UpdateItem", "DeleteItem"))
 _TRANSACTIONS = frozenset(("TransactWriteItems", "ExecuteTransaction"))
-_READS = ("Get", "BatchGet", "Query", "Scan", "Describe", "List", "TransactGet")
+_READS = ("Get", "BatchGet", "Query", "Scan", "Search", "Describe", "List", "TransactGet")
 
 
 def kind_of(operation: str, request: dict[str, Any]) -> Kind:

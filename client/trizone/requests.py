@@ -9,10 +9,11 @@ from __future__ import annotations
 import inspect
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, Literal, SupportsFloat, TypeVar
 
 from trizone.caller import Kind
 from trizone.values import Item, decode_item, encode, encode_item
+from trizone.vectors import Match, VectorIndex, vector
 
 if TYPE_CHECKING:
     from trizone.actions import Action
@@ -289,6 +290,31 @@ def _range(table: str, index: str | None, consistent: bool, page_size: int | Non
     return request
 
 
+def search_vectors(
+    table: str,
+    index: str,
+    target: Iterable[SupportsFloat],
+    *,
+    top_k: int = 10,
+    condition: str | None = None,
+    names: Names = None,
+    values: Values = None,
+    projection: str | None = None,
+) -> Prepared[list[Match]]:
+    """Return the `top_k` items of a vector index that are closest to `target`, with their scores, best first.
+
+    `condition` consists of equalities joined by AND. Items include their vector only if `projection` names it. Searches
+    are eventually consistent.
+    """
+    request = {"TableName": table, "IndexName": index, "SearchVector": encode(vector(target))["L"], "TopK": top_k}
+    _expressions(request, names, values, SearchConditionExpression=condition, ProjectionExpression=projection)
+    return Prepared("SearchVectors", request, Kind.READ, _matches)
+
+
+def _matches(body: dict[str, Any]) -> list[Match]:
+    return [Match(decode_item(result["Item"]), result["Score"]) for result in body["SearchResults"]]
+
+
 # --- tables -----------------------------------------------------------------------------------------------------------
 
 
@@ -299,21 +325,27 @@ def create_table(
     *,
     types: Mapping[str, KeyType] | None = None,
     stream: StreamView | None = None,
+    vector_indexes: Iterable[VectorIndex] = (),
 ) -> Prepared[None]:
     """Create a table. Call `wait_active` to wait until it accepts items.
 
-    Key attributes are strings unless `types` gives another type. `stream` enables a stream with that view type. For
-    indexes and other settings, use `call("CreateTable", {...})`.
+    Keys and filter attributes are strings unless `types` gives another type. `stream` enables a stream with that view
+    type. For secondary indexes and other settings, use `call("CreateTable", {...})`.
     """
     keys = {partition_key: "HASH"} | ({sort_key: "RANGE"} if sort_key is not None else {})
+    indexes = [index.definition() for index in vector_indexes]
+    searched = {one["AttributeName"] for index in indexes for one in index.get("SearchSchema", ())}
     request: dict[str, Any] = {
         "TableName": table,
         "KeySchema": [{"AttributeName": name, "KeyType": role} for name, role in keys.items()],
         "AttributeDefinitions": [
-            {"AttributeName": name, "AttributeType": (types or {}).get(name, "S")} for name in keys
+            {"AttributeName": name, "AttributeType": (types or {}).get(name, "S")}
+            for name in [*keys, *sorted(searched - keys.keys())]
         ],
         "BillingMode": "PAY_PER_REQUEST",
     }
+    if indexes:
+        request["VectorIndexes"] = indexes
     if stream is not None:
         request["StreamSpecification"] = {"StreamEnabled": True, "StreamViewType": stream}
     return Prepared("CreateTable", request, Kind.OTHER, _no_result)

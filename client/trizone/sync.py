@@ -206,6 +206,7 @@ class Client:
     execute_transaction = _call_method(requests.execute_transaction)
     query = _paged_method(requests.query)
     scan = _paged_method(requests.scan)
+    search_vectors = _call_method(requests.search_vectors)
     create_table = _call_method(requests.create_table)
     delete_table = _call_method(requests.delete_table)
     describe_table = _call_method(requests.describe_table)

@@ -42,7 +42,8 @@ def encode(value: Any) -> Encoded:
         if isinstance(value, kind):
             return encoder(value)
     if isinstance(value, float):
-        raise TypeError(f"{value!r} is a float, which is not exact; use decimal.Decimal({str(value)!r})")
+        advice = f"use decimal.Decimal({str(value)!r}), or trizone.vector(...) for a list of floats"
+        raise TypeError(f"{value!r} is a float, which is not exact; {advice}")
     raise TypeError(f"DynamoDB does not support the type {type(value).__name__}: {value!r}")
 
 

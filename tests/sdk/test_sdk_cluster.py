@@ -22,8 +22,10 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from trizone import errors
 from trizone.actions import check, delete, put, update
+from trizone.caller import Kind, kind_of
 
 from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 
@@ -77,6 +79,28 @@ async def test_items_queries_and_batches(shared_cluster: LocalCluster, new_table
         assert await db.scan(table, consistent=True).all() == [key | {"tags": {"x"}, "plays": 4}]
 
 
+def test_vectors(shared_cluster: LocalCluster) -> None:
+    table = "sdk-vectors"
+    index = trizone.VectorIndex("similar", "v", 2, distance="EUCLIDEAN", partition_key="tenant", filters=["day"])
+
+    async def search_one_day() -> list[trizone.Match]:
+        async with trizone.AsyncClient(doors(shared_cluster)) as db:
+            where = {"condition": "tenant = :t AND #d = :d", "names": {"d": "day"}, "values": {"t": "t", "d": 2}}
+            return await db.search_vectors(table, "similar", [0.1, 0], top_k=1, projection="v", **where)
+
+    with trizone.Client(doors(shared_cluster)) as db:
+        db.create_table(table, "tenant", "id", types={"day": "N"}, vector_indexes=[index])
+        db.wait_active(table)
+        items = [{"tenant": "t", "id": str(day), "day": day} for day in range(3)]
+        db.batch_write(table, [item | {"v": trizone.vector([0.1, item["day"] / 4])} for item in items])
+        search = functools.partial(db.search_vectors, table, "similar", condition="tenant = :t", values={"t": "t"})
+        wait_until(lambda: len(search([0, 0])) == 3, timeout_s=20, what="the index has all items")
+        assert search([0.1, 0.5], top_k=2) == [(items[2], 0.0), (items[1], 0.25)]
+        assert asyncio.run(search_one_day()) == [({"v": trizone.vector([0.1, 0.5])}, 0.5)]
+        db.delete_table(table)
+    assert kind_of("SearchVectors", {}) is Kind.READ
+
+
 @in_loop
 async def test_transactions(shared_cluster: LocalCluster, new_table: Callable[..., str]) -> None:
     table = new_table()
@@ -128,16 +152,16 @@ def test_transactions_of_statements_without_async(shared_cluster: LocalCluster, 
 @pytest.mark.fast
 def test_the_programs_of_the_readme_run(shared_cluster: LocalCluster, capsys: pytest.CaptureFixture[str]) -> None:
     text = (Path(__file__).parents[2] / "client" / "README.md").read_text(encoding="utf-8")
-    first, second, third, fourth = re.findall(r"```python\n(.*?)```", text, re.DOTALL)
+    first, second, *others = re.findall(r"```python\n(.*?)```", text, re.DOTALL)
     assert len(first.splitlines()) <= 10
     second = f"import asyncio, trizone\nasync def main():\n{textwrap.indent(second, '    ')}\nasyncio.run(main())"
     ports = {f"127.0.0.1:{8100 + number}": door for number, door in enumerate(doors(shared_cluster))}
-    for program in (first, second, third, fourth):
+    for program in (first, second, *others):
         for asked, given in ports.items():
             program = program.replace(asked, given)
         exec(compile(program, "client/README.md", "exec"), {})
     assert capsys.readouterr().out.startswith("{'artist': 'Nina Simone', 'title': 'Sinnerman', 'plays': 2}")
-    for table in ("Music", "Orders"):
+    for table in ("Music", "Orders", "Notes"):
         shared_cluster.dynamodb().delete_table(TableName=table)
 
 
