@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { scaleOf } from "./page/capacity_chart.js";
 import { emptyTable } from "./page/emptying.js";
+import { buildSearch, indented } from "./page/expressions.js";
 import { collect, csvLines } from "./page/files.js";
 import { errorText } from "./page/format.js";
 import { pagesOf, retrying } from "./page/paging.js";
@@ -136,4 +137,18 @@ test("an expired iterator loses nothing, and trimmed records are reported", asyn
   assert.deepEqual([whole.seen, whole.reader.hasGap], [[1, 2], false]);
   const cut = await follow(100.5, ...steps, failedRead("a", failure(400, "TrimmedDataAccessException")), seek("a", "TRIM_HORIZON"), read("a", [7], "a"));
   assert.deepEqual([cut.seen, cut.reader.hasGap], [[1, 2, 7], true]);
+});
+
+test("a search vector can be pasted as numbers or as DynamoDB JSON", () => {
+  const elements = [{ N: "0.5" }, { N: "-1e-7" }];
+  for (const vector of ["[0.5, -1e-7]", " 0.5\n-1e-7\n", JSON.stringify(elements), indented({ L: elements })]) {
+    assert.deepEqual(buildSearch({ vector, conditions: [] }).request.SearchVector, elements);
+  }
+});
+
+test("the editor puts a vector on one line, and changes no value", () => {
+  const vector = { L: range(4096).map((number) => ({ N: `${number}` })) };
+  const item = { vector, text: { S: JSON.stringify(vector, null, 2) } };
+  assert.deepEqual(JSON.parse(indented(item)), item);
+  assert.equal(indented(item).split("\n").length, 8);
 });

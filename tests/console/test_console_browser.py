@@ -25,6 +25,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 from botocore.model import OperationModel
 from dax_clients import dax_client
 from in_process_cli import run_trizone
+from vector_requests import numbers, vector_index
 
 from testbed.harness.clients import client_of, make_table
 from testbed.harness.cluster import LocalCluster
@@ -269,6 +270,31 @@ def test_a_session_at_the_console(
     assert [item["note"] for item in found["Items"]] == [{"S": "from the console"}]
     assert cluster.dynamodb().list_tables()["TableNames"] == ["Music"]
     assert [one["BackupName"] for one in cluster.dynamodb().list_backups()["BackupSummaries"]] == ["before-emptying"]
+
+
+def test_a_vector_index_is_listed_and_searched(
+    browser: str, npm_packages: Callable[[Path], Path], shared_cluster: LocalCluster, tmp_path: Path
+) -> None:
+    session, client = beside(npm_packages(SOURCE), "vectors.mjs"), shared_cluster.dynamodb(retries=True)
+    types = {"id": "S", "tenant": "S", "<i>.year": "N"}
+    client.create_table(
+        TableName="Articles",
+        AttributeDefinitions=[{"AttributeName": name, "AttributeType": kind} for name, kind in types.items()],
+        KeySchema=[{"AttributeName": "id", "KeyType": "HASH"}],
+        VectorIndexes=[vector_index("similar", "EUCLIDEAN", hashed="tenant", filters=["<i>.year"], Dimensions=1024)],
+        BillingMode="PAY_PER_REQUEST",
+    )
+    client.get_waiter("table_exists").wait(TableName="Articles", WaiterConfig={"Delay": 0.1, "MaxAttempts": 300})
+    for n in range(6):
+        item = {"id": {"S": f"article-{n}"}, "tenant": {"S": "<b>acme"}, "<i>.year": {"N": str(2025 + n % 2)}}
+        client.put_item(TableName="Articles", Item=item | {"v": {"L": numbers(n / 4, *[-0.0123456789] * 1023)}})
+    wait_until(
+        lambda: not any(partition.index_backlog_records for partition in shared_cluster.status().partitions),
+        timeout_s=30,
+        what="the index has all items",
+    )
+    play(session, browser, shared_cluster, tmp_path)
+    client.delete_table(TableName="Articles")
 
 
 def test_a_second_is_picked_and_restored(

@@ -3,28 +3,32 @@
 import { dynamodb, tableNames } from "./api.js";
 import { alertOf, button, h, setText } from "./dom.js";
 import { createTable, editItem } from "./editor.js";
-import { keyNames } from "./expressions.js";
+import { keyNames, vectorText } from "./expressions.js";
 import { errorText } from "./format.js";
 import { ItemsTab } from "./items.js";
 import { isTransient } from "./paging.js";
 import { PartiqlTab } from "./partiql.js";
 import { RecordsTab } from "./records.js";
 import { regionSelect } from "./region_select.js";
+import { SearchTab } from "./search.js";
 import { SettingsTab } from "./settings.js";
 import { askToBackUp, askToDelete, askToEmpty } from "./table_dialogs.js";
 
 // A tab has an `element`, and `show(table)` is called whenever it is shown or its table may have changed.
 const TABS = {
   items: { title: "Items", Tab: ItemsTab },
+  search: { title: "Vector search", Tab: SearchTab },
   partiql: { title: "PartiQL", Tab: PartiqlTab },
   stream: { title: "Stream", Tab: RecordsTab },
   settings: { title: "Settings", Tab: SettingsTab },
 };
 
+const hasTab = (table, tab) => tab !== "search" || Boolean(table.VectorIndexes);
 const hashOf = (name, tab) => ["#data", name && encodeURIComponent(name), tab].filter(Boolean).join("/");
 
 // The properties of a table that the tabs depend on. The tabs keep their state until one of these changes.
-const shapeOf = (table) => JSON.stringify([table.TableArn, table.TableId, table.GlobalSecondaryIndexes?.map((one) => one.IndexName), table.StreamSpecification, table.LatestStreamArn]);
+const shapeOf = (table) => JSON.stringify([table.TableArn, table.TableId, table.GlobalSecondaryIndexes?.map((one) => one.IndexName),
+  table.VectorIndexes?.map((one) => [one.IndexName, vectorText(one), one.SearchSchema]), table.StreamSpecification, table.LatestStreamArn]);
 
 export class DataView {
   constructor(root) {
@@ -113,7 +117,7 @@ class TablePage {
     const name = table.TableName;
     const backupStarted = (backup) => view.report(`Started the backup ${backup}. Follow it under `, h("a", { href: "#backups" }, "Backups"), ".");
     this.summary = h("span", { class: "more" });
-    this.links = Object.entries(TABS).map(([tab, { title }]) => h("a", { href: hashOf(name, tab), "data-tab": tab }, title));
+    this.links = Object.entries(TABS).filter(([tab]) => hasTab(table, tab)).map(([tab, { title }]) => h("a", { href: hashOf(name, tab), "data-tab": tab }, title));
     this.body = h("div");
     this.element = h("div", {},
       h("div", { class: "panel-head" }, h("h2", {}, name), this.summary,
@@ -126,7 +130,8 @@ class TablePage {
       this.body);
   }
 
-  show(table, name) {
+  show(table, wanted) {
+    const name = hasTab(table, wanted) ? wanted : "items";
     this.table = table;
     setText(this.summary, `key: ${keyNames(table).join(", ")} · ${table.TableStatus.toLowerCase()}`);
     for (const link of this.links) {

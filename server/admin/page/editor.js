@@ -2,7 +2,7 @@
 
 import { dynamodb } from "./api.js";
 import { h } from "./dom.js";
-import { FILTER_TYPES } from "./expressions.js";
+import { FILTER_TYPES, indented } from "./expressions.js";
 import { errorText } from "./format.js";
 
 export const STAY_OPEN = Symbol("stay open");
@@ -45,7 +45,7 @@ export function editItem(table, region, item, changed) {
     return [name, { [type]: type === "N" ? "0" : "" }];
   }));
   const text = h("textarea", { "aria-label": "Item as DynamoDB JSON", spellcheck: "false", rows: 18 });
-  text.value = JSON.stringify(item ?? empty(), null, 2);
+  text.value = indented(item ?? empty());
   const parsed = () => {
     try {
       return JSON.parse(text.value);

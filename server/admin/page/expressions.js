@@ -1,5 +1,10 @@
 // Builds DynamoDB requests and values from the fields of the query builder. Pure.
 
+import { cut, plural } from "./format.js";
+
+// A longer list of numbers is probably a vector, and is shown in a compact form.
+const NUMBERS_SHOWN_MAX = 16;
+
 export const SORT_CONDITIONS = {
   "=": (name, [value]) => `${name} = ${value}`,
   "<": (name, [value]) => `${name} < ${value}`,
@@ -45,6 +50,13 @@ class Names {
     }).join(".");
   }
 
+  // A key attribute is not a path, so a dot is part of its name.
+  key(name) {
+    const key = `#k${Object.keys(this.names).length}`;
+    this.names[key] = name;
+    return key;
+  }
+
   value(value) {
     const key = `:v${Object.keys(this.values).length}`;
     this.values[key] = value;
@@ -60,17 +72,11 @@ export function buildRequest(form) {
   if (form.index) request.IndexName = form.index;
   if (form.strong) request.ConsistentRead = true;
   const isQuery = form.partition.values[0] !== "";
-  // A key attribute is not a path, so a dot is part of its name.
-  const keyName = (name) => {
-    const key = `#k${Object.keys(names.names).length}`;
-    names.names[key] = name;
-    return key;
-  };
   if (isQuery) {
-    const conditions = [`${keyName(form.partition.name)} = ${names.value(typed(form.partition.type, form.partition.values[0]))}`];
+    const conditions = [`${names.key(form.partition.name)} = ${names.value(typed(form.partition.type, form.partition.values[0]))}`];
     if (form.sort && form.sort.values[0] !== "") {
       const values = form.sort.values.slice(0, valueCount(form.sort.condition));
-      conditions.push(SORT_CONDITIONS[form.sort.condition](keyName(form.sort.name), values.map((text) => names.value(typed(form.sort.type, text)))));
+      conditions.push(SORT_CONDITIONS[form.sort.condition](names.key(form.sort.name), values.map((text) => names.value(typed(form.sort.type, text)))));
     }
     request.KeyConditionExpression = conditions.join(" AND ");
     if (form.descending) request.ScanIndexForward = false;
@@ -84,6 +90,27 @@ export function buildRequest(form) {
   if (Object.keys(names.values).length) request.ExpressionAttributeValues = names.values;
   return { operation: isQuery ? "Query" : "Scan", request };
 }
+
+// `form`: table, index, topK, conditions {name, type, value}, and the vector as plain numbers or DynamoDB JSON.
+export function buildSearch(form) {
+  const names = new Names();
+  const elements = form.vector.replace(/"[LN]"\s*:/g, " ").match(/[^\s,"[\]{}]+/g) ?? [];
+  const request = { TableName: form.table, IndexName: form.index, TopK: form.topK, ReturnConsumedCapacity: "TOTAL" };
+  const conditions = form.conditions.filter(({ value }) => value !== "").map(({ name, type, value }) => `${names.key(name)} = ${names.value(typed(type, value))}`);
+  if (conditions.length) {
+    Object.assign(request, { SearchConditionExpression: conditions.join(" AND "), ExpressionAttributeNames: names.names, ExpressionAttributeValues: names.values });
+  }
+  return { operation: "SearchVectors", request: { ...request, SearchVector: elements.map((text) => typed("N", text)) } };
+}
+
+export const vectorText = (index) =>
+  `${index.VectorAttribute.AttributeName}, ${plural(index.Dimensions, "dimension")}, ${index.DistanceFunction.toLowerCase().replace("_", " ")}`;
+
+// Indented JSON with each vector on one line. The pattern includes line breaks, so it cannot match inside a string.
+export const indented = (value) => JSON.stringify(value, null, 2).replace(/\[\n(?: *\{\n *"N": "[^"\n]*"\n *\},?\n)+ *\]/g, (list) => {
+  const elements = JSON.parse(list);
+  return elements.length > NUMBERS_SHOWN_MAX ? JSON.stringify(elements) : list;
+});
 
 // An attribute's value, or undefined. Attributes may have names such as `constructor`, which every object inherits.
 export const attributeOf = (item, name) => (Object.hasOwn(item, name) ? item[name] : undefined);
@@ -116,6 +143,9 @@ export function shown(value) {
     case "BOOL":
       return String(inner);
     case "L":
+      if (inner.length > NUMBERS_SHOWN_MAX && inner.every((one) => "N" in one)) {
+        return `[${inner.slice(0, 3).map((one) => cut(one.N, 8)).join(", ")}, …] (${plural(inner.length, "number")})`;
+      }
       return `[${inner.map(shown).join(", ")}]`;
     case "M":
       return `{${Object.entries(inner).map(([name, one]) => `${name}: ${shown(one)}`).join(", ")}}`;

@@ -9,10 +9,12 @@ import { errorText } from "./format.js";
 import { Results } from "./results.js";
 
 export class ItemsTab {
+  static Builder = Builder;
+
   constructor(table, region) {
     Object.assign(this, { table, region });
     this.results = new Results({ region, fileName: table.TableName, keys: keyNames(table), openItem: (row) => this.openItem(row) });
-    this.builder = new Builder(table, () => this.results.show(this.builder.request()));
+    this.builder = new this.constructor.Builder(table, () => this.results.show(this.builder.request()));
     this.element = h("div", {}, this.builder.form, this.results.element);
   }
 

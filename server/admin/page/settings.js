@@ -2,11 +2,13 @@
 
 import { callsIn } from "./api.js";
 import { h, stackingTable } from "./dom.js";
+import { vectorText } from "./expressions.js";
 import { bytes, count, errorText, listed, moment, plural } from "./format.js";
 import { pagesOf } from "./paging.js";
 import { cell } from "./panel.js";
 
 const INDEXES = ["Name", "Type", "Partition key", "Sort key", "Projection", "Capacity", "Status"].map((text) => ({ text }));
+const VECTOR_INDEXES = ["Name", "Vector", "Partition key", "Filters", "Projection", "Status"].map((text) => ({ text }));
 const KEY_TYPES = { S: "string", N: "number", B: "binary" };
 
 const words = (constant) => constant.toLowerCase().replaceAll("_", " ");
@@ -15,10 +17,11 @@ const none = (text) => h("p", { class: "more" }, text);
 const failed = (error) => h("span", { class: "error" }, errorText(error));
 const isOnDemand = (table) => table.BillingModeSummary?.BillingMode === "PAY_PER_REQUEST";
 
-// The key attributes of `source`, which is the table or one of its indexes.
+// The key or filter attributes of `source`, which is the table or one of its indexes.
 function keyText(table, source, role) {
   const typeOf = (name) => KEY_TYPES[table.AttributeDefinitions.find((one) => one.AttributeName === name).AttributeType];
-  return source.KeySchema.filter((one) => one.KeyType === role).map(({ AttributeName: name }) => `${name} (${typeOf(name)})`).join(", ") || "none";
+  const elements = (source.KeySchema ?? source.SearchSchema ?? []).filter((one) => (one.KeyType ?? one.SearchSchemaElementType) === role);
+  return elements.map(({ AttributeName: name }) => `${name} (${typeOf(name)})`).join(", ") || "none";
 }
 
 function capacityText(table, { ProvisionedThroughput: units, OnDemandThroughput: limits = {} }) {
@@ -40,15 +43,24 @@ function recoveryText({ ContinuousBackupsDescription: { PointInTimeRecoveryDescr
   return `enabled for ${plural(recovery.RecoveryPeriodInDays, "day")}, earliest time ${moment(recovery.EarliestRestorableDateTime * 1000)}`;
 }
 
+const projectionText = ({ Projection: projection }) => [words(projection.ProjectionType), projection.NonKeyAttributes?.join(", ")].filter(Boolean).join(": ");
+const statusText = (index) => (index.Backfilling ? "backfilling" : words(index.IndexStatus ?? "ACTIVE"));
+
+function vectorIndexTable(table) {
+  const rows = table.VectorIndexes.map((index) => h("tr", {}, h("th", { scope: "row" }, index.IndexName),
+    [vectorText(index), keyText(table, index, "HASH"), keyText(table, index, "INLINE_FILTER"), projectionText(index), statusText(index)].map(cell)));
+  return h("div", { class: "scroll", tabindex: 0, role: "region", "aria-label": "Vector indexes" }, stackingTable(VECTOR_INDEXES, rows));
+}
+
 function indexTable(table) {
   const row = (index, kind) => h("tr", {}, h("th", { scope: "row" }, index.IndexName), [
     kind, keyText(table, index, "HASH"), keyText(table, index, "RANGE"),
-    [words(index.Projection.ProjectionType), index.Projection.NonKeyAttributes?.join(", ")].filter(Boolean).join(": "),
+    projectionText(index),
     kind === "global" ? capacityText(table, index) : "shared with the table",
-    index.Backfilling ? "backfilling" : words(index.IndexStatus ?? "ACTIVE"),
+    statusText(index),
   ].map(cell));
   const rows = [...(table.GlobalSecondaryIndexes ?? []).map((one) => row(one, "global")), ...(table.LocalSecondaryIndexes ?? []).map((one) => row(one, "local"))];
-  return rows.length ? h("div", { class: "scroll", tabindex: 0, role: "region", "aria-label": "Indexes" }, stackingTable(INDEXES, rows)) : none("No indexes.");
+  return rows.length ? h("div", { class: "scroll", tabindex: 0, role: "region", "aria-label": "Indexes" }, stackingTable(INDEXES, rows)) : none("No secondary indexes.");
 }
 
 function replicaList(table) {
@@ -97,6 +109,7 @@ export class SettingsTab {
         ["ARN", table.TableArn],
       ]),
       h("h3", {}, "Indexes"), indexTable(table),
+      ...(table.VectorIndexes ? [h("h3", {}, "Vector indexes"), vectorIndexTable(table)] : []),
       h("h3", {}, "Replicas"), replicaList(table),
       h("h3", {}, "Tags"), tags);
   }
