@@ -203,7 +203,7 @@ def items(
         for title, table_id in wanted.items():
             if len(wanted) > 1 and not as_json:
                 note(title)
-            for row in islice(read_rows(view, partition, table_id), limit):
+            for row in islice(read_rows(view, partition, table_id, names.index(table_id)), limit):
                 if not isinstance(row, Row):
                     view.report_damage(row)
                 elif as_json:

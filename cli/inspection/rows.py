@@ -6,6 +6,7 @@ Invariants: items are shown as stored, in canonical DynamoDB JSON. An unreadable
 from __future__ import annotations
 
 import struct
+from array import array
 from collections.abc import Iterator
 from dataclasses import dataclass
 
@@ -14,8 +15,10 @@ import orjson
 from cli.inspection.names import Names
 from cli.inspection.reading import Gap, SalvageReader
 from cli.inspection.replicas import read_location
+from dynamo.indexes import IndexDefinition, IndexKind
 from dynamo.records import record_json, record_size
 from dynamo.values import Item
+from dynamo.vectors import split_entry
 from node.storage import keyspace
 from node.storage.shared_rows import span
 from replication.ports import Family
@@ -23,13 +26,15 @@ from replication.ports import Family
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """An item, or an entry of a global index."""
+    """An item, or an entry of a global or vector index."""
 
     item: Item
     size_bytes: int
 
 
-def read_rows(store: SalvageReader, partition: int, table_id: int) -> Iterator[Row | str]:
+def read_rows(
+    store: SalvageReader, partition: int, table_id: int, index: IndexDefinition | None = None
+) -> Iterator[Row | str]:
     """Yield the rows of a table or global index in key order, with an error message for each damaged part."""
     location = read_location(store, partition)
     head = location.rows_prefix + keyspace.item_key(table_id, b"")
@@ -39,9 +44,24 @@ def read_rows(store: SalvageReader, partition: int, table_id: int) -> Iterator[R
             continue
         key, record = one
         try:
-            yield Row(orjson.loads(record_json(record)), record_size(record))
+            yield Row(_item_of(record, index), record_size(record))
         except (ValueError, struct.error) as error:
             yield f"row {key[keyspace.PREFIX_BYTES :].hex()} is not a valid item: {error}"
+
+
+def _item_of(record: bytes, index: IndexDefinition | None) -> Item:
+    if index is None or index.vector is None:
+        item: Item = orjson.loads(record_json(record))
+        return item
+    attributes, packed = split_entry(record)
+    elements = [{"N": _float_text(one)} for one in struct.unpack(f"<{index.vector.dimensions}f", packed)]
+    return {**orjson.loads(attributes), index.vector.attribute: {"L": elements}}
+
+
+def _float_text(value: float) -> str:
+    """Format a 32-bit float with no more digits than it needs. Nine are always enough."""
+    texts = (f"{value:.{digits}g}" for digits in (6, 7, 8))
+    return next((text for text in texts if array("f", [float(text)])[0] == value), f"{value:.9g}")
 
 
 def ids_of(names: Names, wanted: str) -> dict[str, int]:
@@ -55,7 +75,7 @@ def ids_of(names: Names, wanted: str) -> dict[str, int]:
         else:
             found |= {
                 f"{table.name}/{index.name} in {table.region}": index.index_id
-                for index in table.global_indexes
-                if index.name == index_name
+                for index in table.indexes
+                if index.name == index_name and index.kind is IndexKind.GLOBAL
             }
     return found

@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 from in_process_cli import Ended, leaves, run_trizone, tree
 from store_files import flip, manifest
+from vector_requests import numbers, vector_index
 
 from node.storage.keyspace import PREFIX_BYTES, item_key
 from node.storage.rocks import RocksStore
@@ -27,6 +28,7 @@ SONGS = 160
 # As in the examples of the commands' help.
 PARTITIONS = 3
 NUMBERS = (1, 2, 3)
+VECTOR = {"L": numbers("0.1", "-0.123456789123", "3.4028235e38")}
 
 
 def inspect(data: Path, *arguments: object) -> Ended:
@@ -84,6 +86,7 @@ def stopped(make_cluster: Callable[..., LocalCluster]) -> LocalCluster:
                 "Projection": {"ProjectionType": "ALL"},
             }
         ],
+        VectorIndexes=[vector_index("similar", Dimensions=3, Projection={"ProjectionType": "KEYS_ONLY"})],
         BillingMode="PAY_PER_REQUEST",
     )
     client.get_waiter("table_exists").wait(TableName="Music", WaiterConfig={"Delay": 1, "MaxAttempts": 20})
@@ -93,7 +96,7 @@ def stopped(make_cluster: Callable[..., LocalCluster]) -> LocalCluster:
             cluster.wait_whole()
             cluster.kill("n3")
         item = key_of(number) | {"song": {"S": f"song {number}"}, "text": {"S": "x" * 8000}}
-        client.put_item(TableName="Music", Item=item)
+        client.put_item(TableName="Music", Item=item | ({"v": VECTOR} if number == 1 else {}))
     client.delete_item(TableName="Music", Key=key_of(0))
     # An item of each artist, so of several partitions.
     client.transact_write_items(
@@ -142,6 +145,8 @@ def test_everything_can_be_looked_at_and_nothing_changes(stopped: LocalCluster) 
         line for number in NUMBERS for line in lines(inspect(data, "items", "n1", number, "--table", "Music/by_song"))
     ]
     assert len(indexed) == SONGS - 1
+    entries = [line for at in NUMBERS for line in lines(inspect(data, "items", "n1", at, "--table", "Music/similar"))]
+    assert entries == [key_of(1) | {"v": {"L": numbers("0.1", "-0.12345679", "3.4028235e+38")}}]
     catalog = json.loads(inspect(data, "catalog", "n1", "--json").out)
     assert [table["name"] for table in catalog["tables"]] == ["Music", "capacity"]
     assert "capacity" not in inspect(data, "catalog", "n1").out
