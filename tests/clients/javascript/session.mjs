@@ -13,6 +13,7 @@ import {
   ExecuteStatementCommand,
   ExecuteTransactionCommand,
   ListTablesCommand,
+  SearchVectorsCommand,
   TransactionCanceledException,
   waitUntilTableExists,
   waitUntilTableNotExists,
@@ -58,6 +59,19 @@ async function makeTable() {
       ],
       GlobalSecondaryIndexes: [
         { IndexName: "by_genre", KeySchema: keys("genre", "plays"), Projection: { ProjectionType: "KEYS_ONLY" } },
+      ],
+      VectorIndexes: [
+        {
+          IndexName: "by_sound",
+          VectorAttribute: { AttributeName: "sound" },
+          Dimensions: 2,
+          DistanceFunction: "DOT_PRODUCT",
+          SearchSchema: [
+            { AttributeName: "artist", SearchSchemaElementType: "HASH" },
+            { AttributeName: "genre", SearchSchemaElementType: "INLINE_FILTER" },
+          ],
+          Projection: { ProjectionType: "KEYS_ONLY" },
+        },
       ],
     }),
   );
@@ -193,6 +207,25 @@ async function transactions() {
   await client.send(new ExecuteTransactionCommand({ TransactStatements: texts.map((Statement) => ({ Statement })) }));
 }
 
+async function searchVectors() {
+  const songs = [["vic", "other genre", "pop", 9], ["val", "other artist", "jazz", 9], ["vic", "far", "jazz", -0.5], ["vic", "near", "jazz", 0.25]];
+  for (const [artist, song, genre, pitch] of songs) {
+    await documents.send(new PutCommand({ TableName, Item: { artist, song, genre, sound: [pitch, 1e-7] } }));
+  }
+  const search = new SearchVectorsCommand({
+    TableName,
+    IndexName: "by_sound",
+    SearchVector: [{ N: "2" }, { N: "0" }],
+    TopK: 3,
+    SearchConditionExpression: "artist = :a AND genre = :g",
+    ExpressionAttributeValues: { ":a": { S: "vic" }, ":g": { S: "jazz" } },
+  });
+  const deadline = Date.now() + FOLLOW_TIMEOUT_MS;
+  let found = [];
+  while (found.length < 2 && Date.now() < deadline) found = (await client.send(search)).SearchResults;
+  assert.deepEqual(found.map(({ Item, Score }) => [Item.song.S, Score]), [["near", 0.5], ["far", -1]]);
+}
+
 async function refusals() {
   const denied = { name: "AccessDeniedException", message: /not authorized to perform: dynamodb:ListTables/ };
   await assert.rejects(client.send(new ListTablesCommand()), denied);
@@ -208,6 +241,7 @@ try {
   await manyAtOnce();
   await statements();
   await transactions();
+  await searchVectors();
 } finally {
   await client.send(new DeleteTableCommand({ TableName }));
 }
