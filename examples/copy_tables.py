@@ -21,6 +21,7 @@ BATCH_ITEMS = 25
 # Fields that are copied from the DescribeTable response to the CreateTable request.
 KEPT = ("TableName", "KeySchema", "AttributeDefinitions")
 KEPT_OF_INDEX = ("IndexName", "KeySchema", "Projection")
+KEPT_OF_VECTOR_INDEX = ("VectorAttribute", "Dimensions", "DistanceFunction", "SearchSchema")
 
 
 def connect(endpoint: str) -> Any:
@@ -33,9 +34,10 @@ def connect(endpoint: str) -> Any:
 def description_to_request(table: dict[str, Any]) -> dict[str, Any]:
     """Build a CreateTable request for an on-demand table with the same keys and indexes."""
     request = {name: table[name] for name in KEPT} | {"BillingMode": "PAY_PER_REQUEST"}
-    for kind in ("LocalSecondaryIndexes", "GlobalSecondaryIndexes"):
+    kept = KEPT_OF_INDEX + KEPT_OF_VECTOR_INDEX
+    for kind in ("LocalSecondaryIndexes", "GlobalSecondaryIndexes", "VectorIndexes"):
         if kind in table:
-            request[kind] = [{name: index[name] for name in KEPT_OF_INDEX} for index in table[kind]]
+            request[kind] = [{name: index[name] for name in kept if name in index} for index in table[kind]]
     return request
 
 

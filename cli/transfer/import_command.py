@@ -26,6 +26,8 @@ from cli.transfer.inputs import InputFile, find_inputs, read_inputs
 from cli.transfer.options import FormatOption, RegionOption, checked_delimiter, checked_encoding
 from dynamo.indexes import IndexDefinition, IndexKind
 from dynamo.keys import KeyAttribute, KeySchema
+from dynamo.requests.throughput import PAY_PER_REQUEST
+from dynamo.requests.vector_indexes import parse_vector_indexes
 from local.base.errors import EXIT_USAGE, CommandError
 from local.clients.dynamo_client import CONNECTIONS_MAX
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
@@ -36,6 +38,7 @@ from services.imports.checks import ItemRules, Put
 from services.imports.csv_items import CsvOptions
 from services.imports.files import FileReader
 from services.imports.text import Encoding
+from services.jobs.table_requests import indexes_of
 
 ERRORS_SHOWN_MAX: Final = 20
 # Duplicates are detected among this many keys. Tracking more would use too much memory.
@@ -148,8 +151,11 @@ def _rules(description: Json, types: Json) -> ItemRules:
     indexes = [
         IndexDefinition(0, one["IndexName"], kind, schema, attributes(one, "HASH"), attributes(one, "RANGE"), None)
         for member, kind in kinds.items()
-        for one in description.get(member, ())
-        if one.get("IndexStatus") != "DELETING"
+        for one in indexes_of(description, member)
+    ]
+    indexes += [
+        IndexDefinition(0, one.name, one.kind, schema, one.partition, (), None, vector=one.vector)
+        for one in parse_vector_indexes(indexes_of(description, "VectorIndexes"), schema, types, PAY_PER_REQUEST)
     ]
     return ItemRules(schema, indexes)
 

@@ -19,7 +19,7 @@ from services.backups.recovery_api import find_table, to_ms, window_of
 from services.backups.target_table import create_loading_table
 from services.jobs.cluster import Cluster, Handler
 from services.jobs.table import Job
-from services.jobs.table_requests import INDEX_MEMBERS, indexes_of, picked, throughput_of
+from services.jobs.table_requests import INDEX_DEFINITION, INDEX_MEMBERS, indexes_of, picked, throughput_of
 from services.kms.table_keys import find_key, require_usable
 from topology.base.job_kinds import BACKUP, RESTORE
 from wire.catalog_pb2 import NOT_ENCRYPTED
@@ -32,28 +32,27 @@ def create_request(source: Json, request: Json) -> Json:
 
     def for_mode(original: Json) -> Json:
         kept = ["ProvisionedThroughput" if mode == PROVISIONED else "OnDemandThroughput"] if mode == mode_before else []
-        return picked(original, "IndexName", "KeySchema", "Projection", *kept)
+        return picked(original, *INDEX_DEFINITION, *kept)
 
     wanted = {"TableName": request["TargetTableName"], "KeySchema": source["KeySchema"], "BillingMode": mode}
     wanted |= for_mode(throughput_of(source)) | picked(source.get("TableClassSummary", {}), "TableClass")
     for member in ("ProvisionedThroughput", "OnDemandThroughput", "SSESpecification"):
         if f"{member}Override" in request:
             wanted[member] = request[f"{member}Override"]
-    if request.get("VectorIndexOverride"):
-        wanted["VectorIndexes"] = request["VectorIndexOverride"]
     keys = list(source["KeySchema"])
     for member in INDEX_MEMBERS:
         known = {index["IndexName"]: for_mode(index) for index in indexes_of(source, member)}
         for index in request.get(member.removesuffix("es") + "Override", known.values()):
             before = known.get(index["IndexName"], {})
             # The items were validated only against the key schemas of the source's indexes.
-            if before.get("KeySchema") != index["KeySchema"]:
+            matches = before == index if member == "VectorIndexes" else before.get("KeySchema") == index["KeySchema"]
+            if not matches:
                 raise validation(
                     f"Index {index['IndexName']} does not match a secondary index that existed in the source table "
                     "and cannot be created during the restore operation"
                 )
             wanted.setdefault(member, []).append(before | index)
-            keys += index["KeySchema"]
+            keys += index.get("KeySchema") or index.get("SearchSchema", ())
     used = {key["AttributeName"] for key in keys}
     return wanted | {
         "AttributeDefinitions": [one for one in source["AttributeDefinitions"] if one["AttributeName"] in used]

@@ -25,7 +25,7 @@ from services.global_tables.following import plan_sharing
 from services.global_tables.groups import change_same_table, new_group, new_member_id, plan_joining
 from services.global_tables.membership import Edit, group_of
 from services.jobs.cluster import Cluster, Handler
-from services.jobs.table_requests import INDEX_MEMBERS, indexes_of
+from services.jobs.table_requests import INDEX_DEFINITION, INDEX_MEMBERS, indexes_of, picked
 from topology.catalog.global_tables import own_member, replicas_of
 from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
@@ -187,7 +187,7 @@ async def _check_joinable(cluster: Cluster, table: TableInfo, region: str) -> Js
 
 def _schema(description: Json) -> list[object]:
     indexes = {
-        index["IndexName"]: (member, index["KeySchema"], index["Projection"])
+        index["IndexName"]: (member, picked(index, *INDEX_DEFINITION))
         for member in INDEX_MEMBERS
         for index in indexes_of(description, member)
     }

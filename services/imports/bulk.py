@@ -115,6 +115,8 @@ class _BulkPut:
             if fault.ends_file:
                 self._progress.setdefault("unread", f"{batch.name}, {fault.place}: {fault.reason}")
         units = writer.units + Counter(self._progress.get("units"))
+        if writer.vector_bytes:
+            changes["vector_bytes"] = dict(writer.vector_bytes + Counter(self._progress.get("vector_bytes")))
         self._in_doubt = False
         await self._intake.count(batch, writer.written, units=dict(units), **changes)
         if units_per_s := self._description.get("MaxWriteRequestUnits"):

@@ -120,19 +120,22 @@ def _description(job: Job) -> Json:
         **description,
         "InputS3Configuration": {"InputCompressionType": "NONE", **description["InputS3Configuration"]},
         "BulkOperationStatus": progress.get("status", "CANCELLING" if "is_cancelled" in job.spec else "IN_PROGRESS"),
-        "BulkOperationUsage": [_usage(description["TableDetails"][0]["TableName"], progress.get("units", {}))],
+        "BulkOperationUsage": [_usage(description["TableDetails"][0]["TableName"], progress)],
         **{member: progress.get(name, 0) for member, name in _COUNTS.items()},
         **({"TotalInputBytes": progress["total_bytes"]} if "total_bytes" in progress else {}),
         **progress.get("outcome", {}),
     }
 
 
-def _usage(table_name: str, units: dict[str, int]) -> Json:
+def _usage(table_name: str, progress: Json) -> Json:
+    units = progress.get("units", {})
     usage: Json = {"TableName": table_name, "BulkPutBytes": sum(units.values()) * WRITE_UNIT_BYTES}
     for path, count in {"Table": 0, **units}.items():
         member, _, index = path.partition("/")
         used = {"BulkPutBytes": count * WRITE_UNIT_BYTES}
         usage.setdefault(member, {}).update({index: used} if index else used)
+    if vector_bytes := progress.get("vector_bytes"):
+        usage["VectorIndexes"] = {name: {"BulkPutVectorBytes": size} for name, size in vector_bytes.items()}
     return usage
 
 

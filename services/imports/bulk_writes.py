@@ -49,6 +49,8 @@ class BatchWriter:
         self.written = 0
         # Consumed write units, keyed by "Table" or by "<kind of index>/<index name>".
         self.units: Counter[str] = Counter()
+        # The bytes written to each vector index. They are not write units.
+        self.vector_bytes: Counter[str] = Counter()
         self._context = context
         self._lease = lease
         self._output = output
@@ -115,6 +117,8 @@ class BatchWriter:
         for kind in ("LocalSecondaryIndexes", "GlobalSecondaryIndexes"):
             for name, index in consumed.get(kind, {}).items():
                 self.units[f"{kind}/{name}"] += int(index["CapacityUnits"])
+        for name, index in consumed.get("VectorIndexes", {}).items():
+            self.vector_bytes[name] += int(index["VectorWriteRequestBytes"])
         return None
 
     async def _handle_condition_failure(self, number: int, put: Put, error: DynamoError, *, is_retry: bool) -> None:

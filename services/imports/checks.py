@@ -68,13 +68,17 @@ class ItemRules(NamedTuple):
             key = self.schema.item_key_of_item(item)
             check_index_keys(self.indexes, item)
         except DynamoError as error:
-            return entry.fault(error.message, self._invalid_key(item, error))
+            return entry.fault(error.message, self._invalid_attribute(item, error))
         return Put(entry.place, key, encode_record(item, size_bytes), condition)
 
-    def _invalid_key(self, item: Item, error: DynamoError) -> str | None:
+    def _invalid_attribute(self, item: Item, error: DynamoError) -> str | None:
         for key, bytes_max in zip(self.schema.attributes, (PARTITION_KEY_BYTES_MAX, SORT_KEY_BYTES_MAX), strict=False):
             if key.name not in item or key_fault(key, item[key.name], bytes_max):
                 return key.name
+        for vector in (index.vector for index in self.indexes if index.vector is not None):
+            for name in (vector.attribute, *(attribute.name for attribute in vector.schema)):
+                if name in item and vector.problem_in({name: item[name]}):
+                    return name
         names = [found[0].name for index in self.indexes if (found := index.fault_in(item))]
         return max(names, key=lambda name: name in error.message.split(), default=None)
 

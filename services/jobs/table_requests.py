@@ -4,7 +4,12 @@ from __future__ import annotations
 
 from runtime.json_type import Json
 
-INDEX_MEMBERS = ("LocalSecondaryIndexes", "GlobalSecondaryIndexes")
+INDEX_MEMBERS = ("LocalSecondaryIndexes", "GlobalSecondaryIndexes", "VectorIndexes")
+# The members that define an index of any kind, without its throughput.
+INDEX_DEFINITION = (
+    *("IndexName", "KeySchema", "Projection"),
+    *("VectorAttribute", "Dimensions", "DistanceFunction", "SearchSchema"),
+)
 
 
 def picked(source: Json, *names: str) -> Json:
@@ -22,4 +27,4 @@ def throughput_of(described: Json) -> Json:
 def indexes_of(table: Json, member: str) -> list[Json]:
     """Return the indexes under `member` that are not being deleted, in the form of a request."""
     staying = [index for index in table.get(member, ()) if index.get("IndexStatus") != "DELETING"]
-    return [picked(index, "IndexName", "KeySchema", "Projection") | throughput_of(index) for index in staying]
+    return [picked(index, *INDEX_DEFINITION) | throughput_of(index) for index in staying]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import csv
 import gzip
 import json
+import runpy
 import signal
 import subprocess
 import sys
@@ -14,6 +15,7 @@ from typing import Any
 
 import pytest
 from in_process_cli import Ended, run_trizone
+from vector_table import VECTOR_TABLE, vector_item, wait_nearest
 
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
@@ -138,3 +140,19 @@ def test_ctrl_c_says_how_far_an_import_came(user: User, new_table: Callable[...,
         typed.send_signal(signal.SIGINT)
         assert "of 50,000 items; it is safe to run the import again" in typed.stderr.read()
         assert typed.wait() == 130
+
+
+def test_vectors_are_validated_before_an_import_and_copied_by_the_example(
+    user: User, shared_cluster: LocalCluster, tmp_path: Path
+) -> None:
+    name = "ImportedVectors"
+    user.db.create_table(TableName=name, **VECTOR_TABLE)
+    wait_nearest(user.db, name)
+    (file := tmp_path / "items.json").write_text(json.dumps([vector_item("a", 1, 0), vector_item("short", 1)]))
+    assert "attribute 'v'" in user.run("import", name, file, code=1).err
+    user.run("import", name, file, "--skip-invalid")
+    other = shared_cluster.dynamodb(region="eu-north-1", retries=True)
+    runpy.run_path(str(Path(__file__).parents[2] / "examples" / "copy_tables.py"))["copy"](user.db, other, name)
+    for db in (user.db, other):
+        wait_nearest(db, name, "a")
+        db.delete_table(TableName=name)

@@ -14,6 +14,7 @@ from typing import Any
 import psutil
 import pytest
 from botocore.exceptions import ClientError
+from vector_table import ADD_NEAR, NEAR, NO_INDEX_DELAYS, VECTOR_TABLE, vector_item, wait_nearest
 
 from cli.backups.admin import BackupOperator
 from local.data_dir.folder import ClusterFolder
@@ -105,7 +106,7 @@ def running(folder: Path, objects: Path, **archive: Any) -> Iterator[User]:
     folder.mkdir(exist_ok=True)
     (link := folder / "archive").symlink_to(objects)
     archive = {"url": str(link), "ship_interval_ms": 100, **archive}
-    cluster = LocalCluster(folder, overrides={"partitions": {"count": 3}, "archive": archive})
+    cluster = LocalCluster(folder, overrides={"partitions": {"count": 3}, "archive": archive} | NO_INDEX_DELAYS)
     try:
         cluster.start()
         cluster.wait_preferred()
@@ -238,11 +239,30 @@ def test_every_second_comes_back_and_a_deleted_table_leaves_its_backup(user: Use
     user.db.delete_table(TableName="orders")
     assert {name: user.values(name) for name in expected} == expected
     user.wait_gone("orders")
-    (left,) = user.db.list_backups(BackupType="SYSTEM")["BackupSummaries"]
+    (left,) = user.db.list_backups(TableName="orders", BackupType="SYSTEM")["BackupSummaries"]
     assert left["BackupName"] == "orders$DeletedTableBackup"
     assert round((left["BackupExpiryDateTime"] - left["BackupCreationDateTime"]).total_seconds() / 86400) == 35
     assert user.from_backup(left["BackupArn"], "orders") == expected["latest"]
     until(lambda: not user.objects("recovery"), what="the objects of recovery are gone")
+
+
+def test_restores_rebuild_a_vector_index_without_its_unfit_items(user: User) -> None:
+    make_table(user.db, "vectors")
+    for item in (vector_item("far", 2, 0), vector_item("near", 1, 0), vector_item("unfit", 1)):
+        user.db.put_item(TableName="vectors", Item=item)
+    user.db.update_table(TableName="vectors", **ADD_NEAR)
+    user.recovery("vectors", True)
+    wait_nearest(user.db, "vectors", "near", "far")
+    user.restore("vectors", "vectors-latest")
+    user.db.delete_table(TableName="vectors")
+    user.wait_gone("vectors")
+    (left,) = user.db.list_backups(TableName="vectors", BackupType="SYSTEM")["BackupSummaries"]
+    arn = user.available(left["BackupArn"])
+    assert user.described(arn)["SourceTableFeatureDetails"] == {"VectorIndexes": [NEAR]}
+    user.db.restore_table_from_backup(TargetTableName="vectors", BackupArn=arn, VectorIndexOverride=[NEAR])
+    for name in ("vectors", "vectors-latest"):
+        wait_nearest(user.db, name, "near", "far")
+        assert len(user.scan(name)) == 3
 
 
 def test_no_hole_after_the_archive_was_away_and_all_was_killed(user: User) -> None:
@@ -286,9 +306,15 @@ def test_a_new_cluster_has_the_backups_and_finds_damage(user: User, tmp_path: Pa
     make_table(user.db, "kept")
     user.put("kept", a="1")
     arn = user.available(user.backup("kept"))
+    user.db.create_table(TableName="kept-vectors", **VECTOR_TABLE)
+    wait_nearest(user.db, "kept-vectors")
+    user.db.put_item(TableName="kept-vectors", Item=vector_item("a", 1, 0))
+    of_vectors = user.available(user.backup("kept-vectors"))
     with running(tmp_path, user.archive.resolve(), check_interval_ms=500) as new:
         assert [one["BackupArn"] for one in new.db.list_backups(TableName="kept")["BackupSummaries"]] == [arn]
         assert new.from_backup(arn, "kept") == {"a": "1"}
+        new.db.restore_table_from_backup(TargetTableName="vectors", BackupArn=of_vectors)
+        wait_nearest(new.db, "vectors", "a")
         (only,) = new.objects(f"backups/{arn.rpartition('/')[2]}")
         only.write_bytes(only.read_bytes()[:-1])
         new.wait_logged("backup_damaged")

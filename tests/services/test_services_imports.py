@@ -16,6 +16,7 @@ from botocore.exceptions import ClientError
 from in_process_cli import Ended, run_trizone
 from s3_server import LocalS3, refusal
 from stream_reader import StreamReader
+from vector_table import VECTOR_TABLE, nearest, vector_item, wait_nearest
 
 from services.archive.folder_store import FolderStore
 from services.archive.zstd import zstd
@@ -144,6 +145,27 @@ def test_a_spreadsheet_is_imported_but_for_its_bad_row(user: User) -> None:
     shown = user.wait(user.bulk("sheet", "ION"))
     assert counts(shown) == ("COMPLETED_WITH_ERRORS", 2, 1)
     assert shown["BulkOperationUsage"][0]["GlobalSecondaryIndexes"] == {"numbers": {"BulkPutBytes": 1024}}
+
+
+def test_vectors_are_validated_indexed_and_counted(user: User) -> None:
+    items = [vector_item("far", 2, 0), vector_item("short", 1), vector_item("typed", 1, 0) | {"kind": {"N": "1"}}]
+    user.files.put("vectors/1", lines({"Item": item} for item in items))
+    table, source = {"TableName": "vectors", **VECTOR_TABLE}, {"S3Bucket": "files", "S3KeyPrefix": "vectors/"}
+    begun = user.db.import_table(InputFormat=JSON, TableCreationParameters=table, S3BucketSource=source)
+    shown = user.wait(arn := begun["ImportTableDescription"]["ImportArn"])
+    assert (counts(shown), shown["TableCreationParameters"]) == (("FAILED", 3, 1, 2), table)
+    errors = [row["errorMessages"][0].partition(":")[0] for row in user.report(arn, "errors")]
+    assert errors == ["attribute 'v'", "attribute 'kind'"]
+    assert nearest(user.db, "vectors") == ["far"]
+
+    # Each file is a batch of its own. The first one does not change the index.
+    for number in (2, 3):
+        user.files.put(f"vectors/{number}", lines([{"Item": vector_item("near", 1 / number, 0)}]))
+    shown = user.wait(user.bulk("vectors"))
+    (usage,) = shown["BulkOperationUsage"]
+    assert counts(shown) == ("COMPLETED_WITH_ERRORS", 5, 2)
+    assert (usage["BulkPutBytes"], usage["VectorIndexes"]) == (3072, {"near": {"BulkPutVectorBytes": 2048}})
+    wait_nearest(user.db, "vectors", "near", "far")
 
 
 def test_an_import_that_fails_as_a_whole_leaves_no_table(user: User) -> None:

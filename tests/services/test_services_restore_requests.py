@@ -1,0 +1,55 @@
+"""Which vector indexes a restored table gets."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+from control_bench import UNITS, Bench
+from vector_requests import vector_index
+from vector_table import NEAR, VECTOR_TABLE
+
+from dynamo.errors import DynamoError
+from dynamo.requests import parse_create_table
+from services.backups.restore_api import create_request
+
+pytestmark = pytest.mark.unit
+
+PLAIN = vector_index("plain")
+PROVISIONED = {"BillingModeOverride": "PROVISIONED", "ProvisionedThroughputOverride": UNITS}
+
+
+def restored(overrides: dict[str, Any]) -> dict[str, Any]:
+    source = Bench().table(**VECTOR_TABLE | {"VectorIndexes": [NEAR, PLAIN]})
+    request = create_request(source, {"TargetTableName": "restored", **overrides})
+    parse_create_table(request)
+    return request
+
+
+@pytest.mark.parametrize(
+    ("overrides", "indexes", "attributes"),
+    [
+        pytest.param({}, [NEAR, PLAIN], ["kind", "pk", "tenant"], id="all"),
+        pytest.param({"VectorIndexOverride": [PLAIN]}, [PLAIN], ["pk"], id="some"),
+        pytest.param({"VectorIndexOverride": [], **PROVISIONED}, None, ["pk"], id="none"),
+    ],
+)
+def test_an_override_selects_indexes(overrides: dict[str, Any], indexes: Any, attributes: list[str]) -> None:
+    request = restored(overrides)
+    assert request.get("VectorIndexes") == indexes
+    assert [one["AttributeName"] for one in request["AttributeDefinitions"]] == attributes
+
+
+@pytest.mark.parametrize(
+    ("overrides", "text"),
+    [
+        ({"VectorIndexOverride": [vector_index("new")]}, "does not match"),
+        ({"VectorIndexOverride": [vector_index("plain", Dimensions=3)]}, "does not match"),
+        ({"VectorIndexOverride": [vector_index("near", "EUCLIDEAN")]}, "does not match"),
+        ({"VectorIndexOverride": [PLAIN, PLAIN]}, "Duplicate index name"),
+        (PROVISIONED, "only supported for PAY_PER_REQUEST"),
+    ],
+)
+def test_an_override_is_refused(overrides: dict[str, Any], text: str) -> None:
+    with pytest.raises(DynamoError, match=text):
+        restored(overrides)
