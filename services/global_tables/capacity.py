@@ -12,7 +12,7 @@ from dynamo.errors import DynamoError, invalid_parameter, validation
 from dynamo.requests import throughput
 from router.operations.replicas.descriptions import member_status
 from router.operations.replicas.rules import quoted
-from router.operations.replicas.shared_settings import Key, settings_for, share
+from router.operations.replicas.shared_settings import Key, settings_for, share, vector_definitions
 from router.operations.replicas.table_settings import with_shared_settings
 from router.operations.table_description import LAST_ON_DEMAND_MS, billing_mode, describe
 from router.operations.throughput_changes import SCALING
@@ -70,6 +70,8 @@ def set_capacity(group: pb.GlobalTable, name: str, request: Json, now_ms: int) -
     shared, replicas = settings_for(group, 0), replicas_of(group)
     mode_before = billing_mode(shared[""])
     mode = request.get("GlobalTableBillingMode", mode_before)
+    if mode != throughput.PAY_PER_REQUEST and vector_definitions(group):
+        raise invalid_parameter("Tables with vector indexes must be in PAY_PER_REQUEST mode")
     values: dict[Key, Any] = {}
     for one in _setting_updates(request, failed):
         if one.region is not None and one.region not in replicas:

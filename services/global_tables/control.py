@@ -18,6 +18,8 @@ from router.operations.change_table import TableChange
 from router.operations.create_table import created_table
 from router.operations.replicas.encryption import is_encrypted, key_arn_for
 from router.operations.replicas.rules import name_taken
+from router.operations.replicas.shared_settings import vector_definitions
+from router.operations.replicas.table_settings import shared_vector_indexes
 from router.operations.scan import scan
 from router.operations.stream_specification import new_stream, stream_settings
 from router.operations.table_description import describe
@@ -36,6 +38,7 @@ from services.kms.table_keys import check_new_key, encryption_of_new_table
 from topology.catalog.global_tables import find_departure, find_member, own_member
 from topology.catalog.tables import DELETING, TableInfo
 from wire import catalog_pb2 as pb
+from wire.levels import VECTORS_LEVEL
 
 MEMBER_NEWS: Final = "member_news"
 _INSPECT: Final = "look_at_table"
@@ -190,6 +193,8 @@ def _create_command(cluster: Cluster, news: pb.MemberNews, group: pb.GlobalTable
         global_table=group,
     )
     command.MergeFrom(news.table)
+    if cluster.copy.level >= VECTORS_LEVEL:
+        command.indexes.extend(shared_vector_indexes(vector_definitions(group)))
     command.settings_json = orjson.dumps(settings)
     return command
 

@@ -9,38 +9,43 @@ import orjson
 from dynamo.indexes import IndexState
 from router.operations.change_table import TableChange
 from router.operations.index_messages import index_messages, key_message
-from router.operations.replicas.shared_settings import DEFINITION, settings_for
+from router.operations.replicas.shared_settings import DEFINITION, settings_for, vector_definitions
 from router.operations.replicas.table_settings import (
     index_definition,
     index_request,
     shared_index,
+    shared_vector_indexes,
     with_shared_settings,
 )
 from router.operations.table_description import index_settings
 from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
+from wire.levels import VECTORS_LEVEL
 
 
-def plan_following(table: TableInfo) -> TableChange | None:
+def plan_following(table: TableInfo, level: int = 0) -> TableChange | None:
     """Return the next change that aligns a replica with its global table's shared settings, or None.
 
-    One change adds or deletes at most one index.
+    One change adds or deletes at most one index. A vector index is added only if the cluster's `level` allows it.
     """
     group = table.global_table
     if group is None or not table.is_active:
         return None
-    shared = settings_for(group, group.own_id)
+    shared, vectors = settings_for(group, group.own_id), vector_definitions(group)
     change = TableChange(with_shared_settings(table.settings, shared), global_table=group)
     unsettled = [index for index in table.indexes if index.state is not IndexState.ACTIVE]
-    for index in table.global_indexes:
+    outdated = [index for index in table.vector_indexes if vectors.get(index.name) != index_definition(index)]
+    for index in (*table.global_indexes, *outdated):
         if shared.get(index.name, {}).get(DEFINITION) == index_definition(index):
             if (settings := with_shared_settings(index_settings(index), shared, index.name)) != index_settings(index):
                 change.index_settings[index.index_id] = settings
         elif not unsettled or index.state is IndexState.BACKFILLING:
             change.delete_indexes = [index.index_id]
-    missing = [name for name in shared if name and table.index(name) is None]
+    missing = [shared_index(shared, name) for name in shared if name and table.index(name) is None]
+    if level >= VECTORS_LEVEL:
+        missing += shared_vector_indexes({name: one for name, one in vectors.items() if table.index(name) is None})
     if missing and not unsettled and not change.delete_indexes:
-        change.add_indexes = [shared_index(shared, missing[0])]
+        change.add_indexes = missing[:1]
     return None if change == TableChange(table.settings, global_table=group) else change
 
 
@@ -50,7 +55,10 @@ def plan_sharing(table: TableInfo, group: pb.GlobalTable) -> TableChange:
 
 
 def replica_table(table: TableInfo, group: pb.GlobalTable, member_id: int) -> pb.CreateTable:
-    """Return the definition of a new member's table, which is sent as `MemberNews.table`."""
+    """Return the definition of a new member's table, which is sent as `MemberNews.table`.
+
+    It has no vector indexes, which an older version would build as global secondary indexes. The receiver adds them.
+    """
     shared, schema = settings_for(group, member_id), table.key_schema
     settings = with_shared_settings({}, shared)
     if "StreamSpecification" in table.settings and not group.is_strong:

@@ -9,9 +9,12 @@ from typing import Any
 
 import orjson
 import pytest
-from control_bench import Bench, definitions, index
+from control_bench import PROVISIONED, Bench, creation, definitions, index
+from vector_requests import vector_index
+from vector_table import ADD_NEAR, DELETE_NEAR, VECTOR_TABLE
 
 from dynamo.errors import DynamoError
+from dynamo.indexes import IndexState
 from dynamo.limits import ITEM_BYTES_MAX
 from dynamo.requests.replica_updates import parse_replica_updates
 from router.operations.replicas import rules
@@ -20,12 +23,12 @@ from router.operations.replicas.table_settings import values_of
 from router.operations.table_description import warm_throughput
 from services.global_tables.capacity import set_capacity
 from services.global_tables.cursors import Cursor
-from services.global_tables.following import plan_following, plan_sharing
+from services.global_tables.following import plan_following, plan_sharing, replica_table
 from services.global_tables.membership import lost_leaver_updates, merge_group, next_membership, record_contact
 from topology.catalog.global_tables import DEPARTED_MEMBERS_MAX, outbox_name, own_member
 from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
-from wire.levels import REGIONS_LEVEL, is_command_allowed
+from wire.levels import REGIONS_LEVEL, VECTORS_LEVEL, is_command_allowed
 
 pytestmark = pytest.mark.unit
 
@@ -253,6 +256,86 @@ def test_of_two_indexes_that_give_an_attribute_different_types_the_later_holds()
     for name, key in (("other", ["w", "S"]), ("earlier", ["v", "S"]), ("later", ["v", "N"])):
         share(known, {Key(name, DEFINITION): {"Partition": [key], "Sort": []}}, 1)
     assert list(settings_for(known, 1)) == ["", "later", "other"]
+
+
+def two_replicas(**members: Any) -> list[Bench]:
+    return [replica(group(*order), **members) for order in permutations([member(1), member(2)])]
+
+
+def follow(bench: Bench, other: Bench, level: int = VECTORS_LEVEL) -> dict[str, int | None]:
+    """Adopt the settings of `other`. Returns the dimensions of each index, with None for a global secondary index."""
+    tell(bench, table_of(other).global_table)
+    for _ in range(5):
+        for one in table_of(bench).indexes:
+            if one.state is IndexState.DELETING:
+                bench.forget_index(one.name)
+            elif one.state is IndexState.CREATING:
+                bench.set_index(one.name, pb.INDEX_BACKFILLING)
+                bench.set_index(one.name, pb.INDEX_ACTIVE)
+        if (change := plan_following(table := table_of(bench), level)) is None:
+            return {one.name: one.vector and one.vector.dimensions for one in table.indexes}
+        command = pb.ChangeTable(
+            table_id=table.table_id,
+            if_revision=table.revision,
+            settings_json=orjson.dumps(change.settings),
+            add_indexes=change.add_indexes,
+            delete_indexes=change.delete_indexes,
+        )
+        assert bench.apply(pb.CatalogCommand(change_table=command)).outcome == pb.CATALOG_OK
+    pytest.fail("the replica keeps changing")
+
+
+def vector_creation(name: str, dimensions: int) -> Json:
+    return {"VectorIndexUpdates": [{"Create": vector_index(name, Dimensions=dimensions)}]}
+
+
+def test_a_replica_builds_a_vector_index_only_after_its_upgrade() -> None:
+    here, there = two_replicas()
+    there.update(**ADD_NEAR)
+    assert follow(here, there, VECTORS_LEVEL - 1) == {}
+    here.update(TableClass="STANDARD_INFREQUENT_ACCESS")
+    assert follow(there, here) == follow(here, there) == {"near": 2}
+    assert here.describe()["VectorIndexes"] == there.describe()["VectorIndexes"]
+    here.update(**DELETE_NEAR)
+    assert follow(there, here) == follow(here, there) == {}
+
+
+def test_an_older_version_sees_no_vector_index_in_what_it_receives() -> None:
+    table = table_of(replica(known := group(member(1), member(2)), **VECTOR_TABLE))
+    assert not replica_table(table, known, 2).indexes
+    assert [one.value_json for one in known.settings if one.name == DEFINITION] == [b"null"]
+
+
+@pytest.mark.parametrize(
+    ("other", "later_s", "expected"),
+    [
+        pytest.param(PROVISIONED, -1, {}, id="earlier provisioned billing"),
+        pytest.param(PROVISIONED, 1, {}, id="later provisioned billing"),
+        pytest.param(vector_creation("near", 3), 1, {"near": 3}, id="the same name"),
+        pytest.param(vector_creation("far", 2), 1, {"near": 2, "far": 2}, id="the same dimensions"),
+        pytest.param(vector_creation("far", 3), -1, {"near": 2}, id="earlier other dimensions"),
+        pytest.param(vector_creation("far", 3), 1, {"far": 3}, id="later other dimensions"),
+        pytest.param(creation("keyed", "v", "v"), -1, {"keyed": None}, id="the vector as a key"),
+        pytest.param(creation("near", "g", "g"), -1, {"near": 2}, id="an earlier global index of that name"),
+        pytest.param(creation("near", "g", "g"), 0, {"near": None}, id="a simultaneous global index of that name"),
+        pytest.param(creation("near", "g", "g"), 1, {"near": None}, id="a later global index of that name"),
+    ],
+)
+def test_a_new_vector_index_converges_with_a_concurrent_change(other: Json, later_s: int, expected: Json) -> None:
+    here, there = two_replicas()
+    here.clock.advance(2)
+    there.clock.advance(2 + later_s)
+    here.update(**ADD_NEAR)
+    there.update(**other)
+    assert follow(here, there) == follow(there, here) == expected
+    assert table_of(here).settings["BillingMode"] == table_of(there).settings["BillingMode"]
+
+
+def test_concurrent_additions_do_not_exceed_the_limit_on_vector_indexes() -> None:
+    here, there = two_replicas(VectorIndexes=[vector_index(f"old{number}") for number in range(4)])
+    here.update(**vector_creation("here", 2))
+    there.update(**vector_creation("there", 2))
+    assert follow(here, there) == follow(there, here) == dict.fromkeys(("old0", "old1", "old2", "old3", "here"), 2)
 
 
 def test_a_source_is_protected_for_its_time() -> None:

@@ -13,6 +13,7 @@ import pytest
 from botocore.exceptions import ClientError
 from in_process_cli import run_on
 from stream_reader import StreamReader
+from vector_table import ADD_NEAR, DELETE_NEAR, NEAR, NO_INDEX_DELAYS, VECTOR_TABLE, nearest, vector_item, wait_nearest
 
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
@@ -77,7 +78,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
         "regions": {"leave_wait_ms": 1500},
         "background": {"ttl_sweep_interval_ms": 500},
     }
-    one = LocalCluster(tmp_path_factory.mktemp("global"), overrides=overrides)
+    one = LocalCluster(tmp_path_factory.mktemp("global"), overrides=overrides | NO_INDEX_DELAYS)
     try:
         one.start()
         one.wait_preferred()
@@ -218,6 +219,45 @@ def test_indexes_and_capacity_follow_but_tags_and_protection_do_not(regions: Reg
     assert a.describe_time_to_live()["TimeToLiveDescription"]["AttributeName"] == "expires"
     assert a.shown()["BillingModeSummary"]["BillingMode"] == "PAY_PER_REQUEST"
     assert "TableClassSummary" not in a.shown()
+
+
+def test_each_region_builds_a_vector_index_and_skips_unfit_vectors(cluster: LocalCluster, regions: Regions) -> None:
+    a, b, c = regions
+    a.make()
+    a.put_item(Item=vector_item("old", 2, 0))
+    join(a, b)
+    with at_once(cluster):
+        a.update_table(**ADD_NEAR)
+        wait_nearest(a.db, a.name, "old")
+        b.put_item(Item=vector_item("unfit", 1))
+        b.put_item(Item=vector_item("new", 1, 0))
+    for one in (a, b):
+        one.wait_holding("old", "unfit", "new")
+        wait_nearest(one.db, one.name, "new", "old")
+    b.act("Create", c)
+    wait_settled(a, b, c)
+    assert nearest(c.db, c.name) == ["new", "old"]
+    assert "GlobalSecondaryIndexes" not in str(c.shown())
+    c.update_table(**DELETE_NEAR)
+    until(lambda: not any("VectorIndexes" in one.shown() for one in regions), what="the index is gone")
+
+
+def test_the_older_operations_need_equal_vector_indexes_and_on_demand_billing(regions: Regions) -> None:
+    a, b, c = regions
+    stream, named = {"StreamEnabled": True, "StreamViewType": BOTH}, {"GlobalTableName": a.name}
+    for one, dimensions in zip(regions, (2, 2, 3), strict=True):
+        indexes = [NEAR | {"Dimensions": dimensions}]
+        one.create_table(**VECTOR_TABLE | {"VectorIndexes": indexes}, StreamSpecification=stream)
+        wait_settled(one)
+    equal, unequal = ([{"RegionName": one.region} for one in (a, other)] for other in (b, c))
+    assert "keys and indexes" in refusal(a.db.create_global_table, ReplicationGroup=unequal, **named)
+    a.db.create_global_table(ReplicationGroup=equal, **named)
+    a.put_item(Item=vector_item("item", 1, 0))
+    wait_nearest(b.db, b.name, "item")
+    provisioned = {"GlobalTableBillingMode": "PROVISIONED", "GlobalTableProvisionedWriteCapacityUnits": 1}
+    assert "must be in PAY_PER_REQUEST" in refusal(a.db.update_global_table_settings, **provisioned, **named)
+    a.db.update_global_table(ReplicaUpdates=[{"Delete": one} for one in equal], **named)
+    until(lambda: not a.db.list_global_tables()["GlobalTables"], what="no global table")
 
 
 def test_a_backup_and_a_disassociated_replica_are_ordinary_tables(regions: Regions) -> None:

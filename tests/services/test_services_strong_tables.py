@@ -15,6 +15,7 @@ import orjson
 import pytest
 import trizone
 from botocore.exceptions import ClientError
+from vector_table import ADD_NEAR, DELETE_NEAR, NO_INDEX_DELAYS, vector_item, wait_nearest
 
 from local.clients.console_api import ConsoleApi
 from testbed.harness.clients import client_of
@@ -63,7 +64,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
         "regions": {"horizon_interval_ms": 1000},
         "timeouts": {"operation_ms": 10_000},
     }
-    one = LocalCluster(tmp_path_factory.mktemp("strong"), routers=2, overrides=overrides)
+    one = LocalCluster(tmp_path_factory.mktemp("strong"), routers=2, overrides=overrides | NO_INDEX_DELAYS)
     try:
         one.start()
         one.wait_preferred()
@@ -128,6 +129,21 @@ def test_conditions_returned_values_and_indexes_hold_across_regions(dbs: list[An
         until(partial(is_indexed, other), what="the index")
         assert other.delete_item(TableName=TABLE, Key=key("once"), ReturnValues="ALL_OLD")["Attributes"] == item
         assert item_of(db, "once") is None
+
+
+def test_a_vector_index_is_built_charged_and_deleted_in_every_region(dbs: list[Any]) -> None:
+    dbs[0].put_item(TableName=TABLE, Item=vector_item("old", 9, 0))
+    dbs[1].update_table(TableName=TABLE, **ADD_NEAR)
+    for db in dbs:
+        wait_nearest(db, TABLE, "old")
+    for number, db in enumerate(dbs):
+        response = db.put_item(TableName=TABLE, Item=vector_item("new", number, 0), ReturnConsumedCapacity="INDEXES")
+        assert response["ConsumedCapacity"]["VectorIndexes"] == {"near": {"VectorWriteRequestBytes": 1024}}
+        wait_nearest(dbs[number - 1], TABLE, "new", "old")
+    dbs[2].update_table(TableName=TABLE, **DELETE_NEAR)
+    until(
+        lambda: not any("VectorIndexes" in db.describe_table(TableName=TABLE)["Table"] for db in dbs), what="no index"
+    )
 
 
 def write_batch(db: Any, requests: list[dict[str, Any]]) -> None:

@@ -5,16 +5,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
 import orjson
 
 from dynamo.errors import limit_exceeded
+from dynamo.limits import VECTOR_INDEXES_MAX
+from dynamo.requests.throughput import PAY_PER_REQUEST
 from wire import catalog_pb2 as pb
 
 # The setting with the keys and projection of a global index. Its value is None once the index is deleted.
 DEFINITION: Final = "Definition"
+# The definition of a vector index. It is shared together with a DEFINITION of None, so a version without vector indexes
+# passes it on but builds nothing. Any later DEFINITION of the same name removes it, in every version.
+VECTOR_DEFINITION: Final = "VectorDefinition"
 # Counts deleted indexes too. They keep a tombstone, or a region that was offline would restore them.
 INDEX_NAMES_MAX: Final = 500
 
@@ -63,22 +68,26 @@ def share(group: pb.GlobalTable, values: Mapping[Key, Any], now_ms: int) -> None
     join_settings(group, changed)
 
 
-def _compatible(definitions: Iterable[pb.SharedSetting]) -> Iterator[str]:
-    """Yield the name of each index unless an earlier index gives one of its key attributes a different type.
+def _compatible(definitions: Iterable[pb.SharedSetting]) -> dict[str, dict[str, Any]]:
+    """Return the definition of each index by name, unless an earlier one has that name or conflicts with it.
 
-    No item could satisfy both types.
+    Two indexes conflict if they give an attribute different types or dimensions, because no item could satisfy both.
     """
-    types: dict[str, str] = {}
+    types: dict[str, str | int] = {}
+    found: dict[str, dict[str, Any]] = {}
     for one in definitions:
-        if (definition := orjson.loads(one.value_json)) is not None:
+        if (definition := orjson.loads(one.value_json)) is not None and one.index_name not in found:
             keys = dict(definition["Partition"] + definition["Sort"])
+            if vector := definition.get("Vector"):
+                keys |= dict(vector["Schema"]) | {vector["Attribute"]: vector["Dimensions"]}
             if all(types.get(name, letter) == letter for name, letter in keys.items()):
                 types |= keys
-                yield one.index_name
+                found[one.index_name] = definition
+    return found
 
 
 def settings_for(group: pb.GlobalTable, member_id: int, *, only_overrides: bool = False) -> dict[str, dict[str, Any]]:
-    """Return a member's effective settings, keyed by global index name, with the table's own under ""."""
+    """Return a member's effective settings, keyed by global secondary index name, with the table's own under ""."""
     # A null override is one that was removed.
     applicable = [one for one in group.settings if one.member_id in (0, member_id)]
     applicable = [one for one in applicable if not one.member_id or one.value_json != b"null"]
@@ -89,3 +98,19 @@ def settings_for(group: pb.GlobalTable, member_id: int, *, only_overrides: bool 
         if one.index_name in found and one.value_json != b"null" and (one.member_id or not only_overrides):
             found[one.index_name][one.name] = orjson.loads(one.value_json)
     return found
+
+
+def vector_definitions(group: pb.GlobalTable) -> dict[str, dict[str, Any]]:
+    """Return the definitions of the vector indexes that every replica should have, by name.
+
+    Vector indexes yield to provisioned billing and to global secondary indexes, so that regions agree on those even if
+    some run a version without vector indexes. Of two conflicting vector indexes, the later one wins.
+    """
+    vectors = [one for one in group.settings if one.name == VECTOR_DEFINITION]
+    if not vectors or settings_for(group, 0)[""].get("BillingMode") != PAY_PER_REQUEST:
+        return {}
+    ranked = vectors + [one for one in group.settings if one.name == DEFINITION]
+    ranked.sort(key=lambda one: (one.name == DEFINITION, one.changed_at_ms))
+    found = [(name, one) for name, one in _compatible(reversed(ranked)).items() if "Vector" in one]
+    # If concurrent additions exceed the limit, keep the oldest indexes, which clients may be using.
+    return dict(found[::-1][:VECTOR_INDEXES_MAX])

@@ -12,8 +12,9 @@ from dynamo.indexes import IndexDefinition, IndexKind, IndexState
 from dynamo.keys import KeyAttribute
 from dynamo.requests.indexes import IndexRequest
 from dynamo.requests.throughput import PAY_PER_REQUEST, UNITS
+from dynamo.vectors import VectorDefinition
 from router.operations.index_messages import index_message
-from router.operations.replicas.shared_settings import DEFINITION, Key, share
+from router.operations.replicas.shared_settings import DEFINITION, VECTOR_DEFINITION, Key, share
 from router.operations.table_description import LAST_ON_DEMAND_MS, LAST_TABLE_CLASS_MS, billing_mode, index_settings
 from router.operations.throughput_changes import SCALING, SCALING_ACTIVITIES, Settings, keep_warm_throughput
 from topology.catalog.global_tables import own_member
@@ -32,12 +33,28 @@ _SCALING: Final = (*SCALING.values(), *SCALING_ACTIVITIES.values())
 
 
 def index_definition(index: IndexDefinition) -> Settings:
-    """Return the keys and projection of an index, which must match in every region."""
+    """Return the keys, projection and vector of an index, which must match in every region."""
     return {
         "Partition": [[key.name, key.type] for key in index.partition],
         "Sort": [[key.name, key.type] for key in index.sort],
         "Projection": index_settings(index)["Projection"],
+        **({} if index.vector is None else {"Vector": _encode_vector(index.vector)}),
     }
+
+
+def _encode_vector(vector: VectorDefinition) -> Settings:
+    return {
+        "Attribute": vector.attribute,
+        "Dimensions": vector.dimensions,
+        "Distance": vector.distance,
+        "Schema": [[key.name, key.type] for key in vector.schema],
+        "HashName": vector.hash_name,
+    }
+
+
+def _decode_vector(vector: Settings) -> VectorDefinition:
+    schema = tuple(KeyAttribute(*key) for key in vector["Schema"])
+    return VectorDefinition(vector["Attribute"], vector["Dimensions"], vector["Distance"], schema, vector["HashName"])
 
 
 def index_request(kind: IndexKind, name: str, definition: Settings, settings: Settings) -> IndexRequest:
@@ -51,6 +68,7 @@ def index_request(kind: IndexKind, name: str, definition: Settings, settings: Se
         projection=projection["ProjectionType"],
         included=tuple(projection.get("NonKeyAttributes", ())),
         settings={"Projection": projection, **settings},
+        vector=_decode_vector(definition["Vector"]) if "Vector" in definition else None,
     )
 
 
@@ -61,6 +79,11 @@ def shared_index(shared: Mapping[str, Settings], name: str) -> pb.Index:
     )
 
 
+def shared_vector_indexes(definitions: Mapping[str, Settings]) -> list[pb.Index]:
+    """Build the catalog messages for the result of `vector_definitions`."""
+    return [index_message(index_request(IndexKind.GLOBAL, name, one, {})) for name, one in definitions.items()]
+
+
 def _values(settings: Settings, index_name: str = "") -> dict[Key, Any]:
     values = {name: settings[name] for name in _WHOLE if name in settings}
     for structure in _STRUCTURES:
@@ -69,15 +92,17 @@ def _values(settings: Settings, index_name: str = "") -> dict[Key, Any]:
 
 
 def _index_values(index: IndexDefinition, settings: Settings | None = None) -> dict[Key, Any]:
+    if index.vector is not None:
+        return {Key(index.name, DEFINITION): None, Key(index.name, VECTOR_DEFINITION): index_definition(index)}
     return _values(settings or index_settings(index), index.name) | {
         Key(index.name, DEFINITION): index_definition(index)
     }
 
 
 def values_of(table: TableInfo) -> dict[Key, Any]:
-    """Return all shareable settings of a table and its global indexes."""
+    """Return all shareable settings of a table and its global and vector indexes."""
     values = _values(table.settings)
-    for index in table.global_indexes:
+    for index in (*table.global_indexes, *table.vector_indexes):
         if index.state is not IndexState.DELETING:
             values |= _index_values(index)
     return values
@@ -109,14 +134,16 @@ def with_shared_change(table: TableInfo, group: pb.GlobalTable, change: pb.Chang
     before = values_of(table)
     after = _values(orjson.loads(change.settings_json) if change.settings_json else table.settings)
     changed = {one.index_id: orjson.loads(one.settings_json) for one in change.index_settings}
-    for index in (*table.global_indexes, *(definition_of(one, table.key_schema) for one in change.add_indexes)):
+    added = [definition_of(one, table.key_schema) for one in change.add_indexes]
+    for index in (*table.global_indexes, *table.vector_indexes, *added):
         if index.state is not IndexState.DELETING and index.index_id not in change.delete_indexes:
             after |= _index_values(index, changed.get(index.index_id))
     # For a deleted index, only the tombstone of its definition is shared.
     kept = {"", *(key.index_name for key in after)}
     keys = [key for key in before | after if key.index_name in kept or key.name == DEFINITION]
+    unchanged = {key for key in before.keys() & after.keys() if before[key] == after[key]}
     result = deepcopy(group)
-    share(result, {key: after.get(key) for key in keys if after.get(key) != before.get(key)}, now_ms)
+    share(result, {key: after.get(key) for key in keys if key not in unchanged}, now_ms)
     return result
 
 
