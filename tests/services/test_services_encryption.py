@@ -13,6 +13,7 @@ import pytest
 import trizone
 from botocore.exceptions import ClientError
 from inside_cluster import inside
+from vector_requests import numbers, vector_index
 
 from dynamo.errors import DynamoError
 from services.encryption.admin_api import describe_encryption, rotate_root_key
@@ -197,7 +198,9 @@ def test_restores_and_imports_are_encrypted(cluster: LocalCluster) -> None:
 def test_a_disabled_key_refuses_every_path_until_it_is_enabled(cluster: LocalCluster) -> None:
     table, name = Table(cluster, "gated"), "gated"
     arn, db = table.new_key(), table.db
-    backup = table.make(arn, StreamSpecification={"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"}).backup()
+    images = {"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"}
+    backup = table.make(arn, StreamSpecification=images, VectorIndexes=[vector_index("near")]).backup()
+    search = partial(table.search_vectors, IndexName="near", SearchVector=numbers(1, 0), TopK=1)
     streams, shown = client_of(cluster.endpoint(), service="dynamodbstreams"), table.shown()
     stream = {"StreamArn": shown["LatestStreamArn"]}
     shard = streams.describe_stream(**stream)["StreamDescription"]["Shards"][0]["ShardId"]
@@ -211,6 +214,7 @@ def test_a_disabled_key_refuses_every_path_until_it_is_enabled(cluster: LocalClu
         partial(db.get_item, TableName=shown["TableArn"], Key=ITEM),
         partial(table.put_item, Item=ITEM),
         table.scan,
+        search,
         partial(db.batch_get_item, RequestItems={name: {"Keys": [ITEM]}}),
         partial(db.batch_write_item, RequestItems={name: [{"PutRequest": {"Item": ITEM}}]}),
         partial(db.transact_write_items, TransactItems=[{"Delete": {"TableName": name, "Key": ITEM}}]),
@@ -236,6 +240,7 @@ def test_a_disabled_key_refuses_every_path_until_it_is_enabled(cluster: LocalClu
 
     table.kms.enable_key(KeyId=arn)
     assert (table.shown()["TableStatus"], table.items()) == ("ACTIVE", [ITEM])
+    assert search()["SearchResults"] == []
     table.wait_key(arn)
 
     table.kms.schedule_key_deletion(KeyId=arn)

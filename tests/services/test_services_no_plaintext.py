@@ -1,4 +1,4 @@
-"""No file of a stopped cluster contains the attribute names, values or partition keys of an encrypted table.
+"""No file of a stopped cluster contains the attribute names, values, vectors or partition keys of an encrypted table.
 
 Every table has its own random secrets. Unencrypted tables get the same treatment, and theirs must be found.
 """
@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import secrets
+import struct
 import time
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -21,6 +22,7 @@ import pytest
 from in_process_cli import run_on
 from plaintext_search import search
 from stream_reader import StreamReader
+from vector_requests import numbers, vector_index
 
 from dynamo.keys import KeyAttribute, KeySchema, partition_hash
 from dynamo.numbers import sort_bytes
@@ -71,6 +73,9 @@ class Table:
         self._name, self._value = f"n{secrets.token_hex(7)}", secrets.token_hex(8)
         self._key, self._index_key = str(10**28 + secrets.randbelow(10**28)), secrets.token_hex(8)
         self.pk, self.sk, self.group, self.rank, self.text, self.expires = (self._name + end for end in "psgrte")
+        self.tenant, self.kind, self.vector = (self._name + end for end in "hkv")
+        self._tenant, self._kind = secrets.token_hex(8), secrets.token_hex(8)
+        self._vector = [secrets.randbelow(1 << 24) for _ in range(4)]
         self._numbers = count()
 
     def secrets(self) -> dict[bytes, str]:
@@ -83,6 +88,10 @@ class Table:
             sort_bytes(self._key + "01")[3:-3]: "partition key",
             self._index_key.encode(): "index partition key",
         }
+        # Each secret makes the search slower, and these do not depend on the key's type.
+        if self.key_type == "S":
+            found |= {self._tenant.encode(): "HASH value", self._kind.encode(): "filter value"}
+            found[struct.pack("<4f", *self._vector)] = "packed vector"
         return {secret: f"{self.name}: {what}" for secret, what in found.items()}
 
     def public_hashes(self) -> dict[bytes, str]:
@@ -99,18 +108,26 @@ class Table:
         number = next(self._numbers)
         text = self._value + secrets.token_hex(padding // 2)
         more = {self.group: {"S": f"{self._index_key}{number % 3}"}, self.rank: {"N": str(number)}}
+        if number < 3 * KEYS or number % 10 == 0:
+            more |= {self.tenant: {"S": self._tenant}, self.kind: {"S": f"{self._kind}{number // KEYS}"}}
+            more |= {self.vector: {"L": numbers(*self._vector)}}
         return self.key(number) | more | {self.text: {"S": text}}
 
     def _definitions(self, *names: str) -> list[Json]:
-        types = {self.pk: self.key_type, self.sk: "N", self.group: "S", self.rank: "N"}
-        return [{"AttributeName": name, "AttributeType": types[name]} for name in names]
+        types = {self.pk: self.key_type, self.sk: "N", self.rank: "N"}
+        return [{"AttributeName": name, "AttributeType": types.get(name, "S")} for name in names]
 
     def _shape(self, name: str, *more_keys: str) -> Json:
+        vector = {"VectorAttribute": {"AttributeName": self.vector}, "Dimensions": len(self._vector)}
+        # Without a HASH attribute, the entries are keyed by the table's partition key.
+        hashed = {"hashed": self.tenant, "filters": [self.kind]}
+        schema = hashed if self.key_type == "S" else {"filters": [self.tenant, self.kind]}
         return {
             "TableName": name,
             "KeySchema": key_schema(self.pk, self.sk),
-            "AttributeDefinitions": self._definitions(self.pk, self.sk, self.group, *more_keys),
+            "AttributeDefinitions": self._definitions(self.pk, self.sk, self.group, self.tenant, self.kind, *more_keys),
             "GlobalSecondaryIndexes": [index("global", self.group)],
+            "VectorIndexes": [vector_index("vectors", **schema, **vector)],
             "BillingMode": "PAY_PER_REQUEST",
         } | ({"SSESpecification": self.sse} if self.sse else {})
 
@@ -169,6 +186,18 @@ class Table:
     def size(self, name: str = "", db: Any = None, **members: Any) -> int:
         pages = (db or self.db).get_paginator("scan").paginate(TableName=name or self.name, Select="COUNT", **members)
         return sum(page["Count"] for page in pages)
+
+    def finds_vectors(self) -> bool:
+        """Whether a search returns exactly the items that have one filter value."""
+        request = {
+            "TableName": self.name,
+            "SearchVector": numbers(*self._vector),
+            "TopK": 100,
+            "SearchConditionExpression": f"{self.tenant} = :tenant AND {self.kind} = :kind",
+            "ExpressionAttributeValues": {":tenant": {"S": self._tenant}, ":kind": {"S": f"{self._kind}1"}},
+        }
+        found = self.db.search_vectors(IndexName="vectors", **request)["SearchResults"]
+        return sorted(int(one["Item"][self.sk]["N"]) for one in found) == [*range(KEYS, 2 * KEYS)]
 
     def start_recording(self, function: Path) -> None:
         """Point-in-time recovery, and a function on the stream."""
@@ -235,6 +264,7 @@ class Table:
     def check_indexes_and_stream(self) -> None:
         for name in ("global", "local"):
             until(lambda name=name: self.size(IndexName=name) == self.size(), what=f"index {name} has every item")
+        assert self.finds_vectors()
         assert self._value in str(StreamReader(self.cluster.endpoint(), self.name).at_least(1))
 
 
@@ -245,13 +275,15 @@ def for_each(tables: Iterable[Table], action: Callable[[Table], object]) -> list
 
 @contextmanager
 def serving(tables: list[Table]) -> Iterator[None]:
-    """Write to the tables in the background."""
+    """Write to the tables and search them in the background."""
+    until(lambda: all(table.finds_vectors() for table in tables), what="the vectors are indexed")
     is_over = Event()
 
     def write() -> None:
         while not is_over.wait(0.1):
             for table in tables:
                 table.put()
+                assert table.finds_vectors()
 
     with ThreadPoolExecutor(1) as thread:
         writing = thread.submit(write)
@@ -330,7 +362,9 @@ def test_every_feature_of_encrypted_tables(make_cluster: Callable[..., LocalClus
     leaks = {label: {path for path in paths if path.parts[0] != "buckets"} for label, paths in found.items()}
     assert not {label: paths for label, paths in leaks.items() if paths and not label.startswith("plain")}
     for label in (plain[0].secrets() | plain[0].public_hashes()).values():
-        assert kinds_of_files(found, label) >= {"nodes/*.sst", "nodes/*.log", "archive/*.run"}, label
+        # The archive holds items, but no index entries.
+        archived = set() if label.endswith("packed vector") else {"archive/*.run"}
+        assert kinds_of_files(found, label) >= {"nodes/*.sst", "nodes/*.log", *archived}, label
     assert {label for table in plain for label in table.secrets().values()} <= found.keys()
 
 
