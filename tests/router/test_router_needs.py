@@ -76,7 +76,7 @@ def test_exactly_the_served_operations_have_a_rule_and_a_line_in_the_reference()
 
 
 def test_an_operation_without_a_rule_is_refused(bench: Any) -> None:
-    assert "No policy can allow" in authorize(bench, user(allow()), "SearchVectors", {"TableName": "things"})
+    assert "No policy can allow" in authorize(bench, user(allow()), "FutureOperation", {"TableName": "things"})
 
 
 @pytest.mark.parametrize("operation", sorted(set(OPERATIONS.runs) - {"BatchExecuteStatement", "DescribeEndpoints"}))
