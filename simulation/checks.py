@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from simulation.process import Process
 
 # Matches values that are written only once in a run. Each workload uses its own prefix letter.
-_VALUES = re.compile(rb'"([vw][0-9]+)"')
+_VALUES = re.compile(rb'"([uvw][0-9]+)"')
 # A node's disk is reopened once per this many turns of the cluster, and after each of the events below.
 _REOPENING_TURNS = 200
 _REOPENING_EVENTS = frozenset(("writes_may_be_missing", "replica_rebuilt", "replica_closed"))

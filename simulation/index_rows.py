@@ -5,6 +5,7 @@ The code that maintains indexes is deliberately not used here, so that its bugs 
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Iterable
 from dataclasses import replace
 
@@ -105,9 +106,17 @@ def _expected(index: IndexDefinition, items: dict[int, Rows], ring: PartitionRin
             projected = index.projected(item)
             if index.kind is IndexKind.LOCAL:
                 rows[group_id][entry_key] = item_size(projected).to_bytes(4, "big") + item_key
-            else:
+            elif index.vector is None:
                 rows[ring.locate(entry_key[:16])][entry_key] = encode_record(projected)
+            elif index.vector.attribute in item:
+                rows[ring.locate(entry_key[:16])][entry_key] = _vector_entry(item, projected, index.vector.attribute)
     return rows
+
+
+def _vector_entry(item: Item, projected: Item, attribute: str) -> bytes:
+    packed = b"".join(struct.pack("<f", float(element["N"])) for element in item[attribute]["L"])
+    others = {name: value for name, value in projected.items() if name != attribute}
+    return encode_record(others, item_size(others) + len(attribute) + len(packed)) + b"\x00" + packed
 
 
 def _add_size(rows: Rows, record: bytes, schema: KeySchema) -> None:

@@ -14,6 +14,7 @@ from replication.group import ReplicationSettings
 from topology.settings.archive import ArchiveSettings
 from topology.settings.cluster import MembershipSettings, StreamSettings
 from topology.settings.regions import RegionSettings
+from topology.settings.vectors import VectorSettings
 
 ROUTERS = ("r1", "r2")
 AUTOMATIC_SPLITS = 2
@@ -106,6 +107,7 @@ class Load(enum.Enum):
     THROTTLED = "throttled"
     FROZEN = "frozen"
     TRIGGERS = "triggers"
+    VECTORS = "vectors"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -151,6 +153,8 @@ class Knobs:
     # Whether an index is added while clients write, and whether it is then dropped and replaced by a similar one.
     adds_index: bool = False
     drops_index: bool = False
+    vectors: VectorSettings = field(default_factory=lambda: VectorSettings(creating_ms=0, backfilling_ms=0))
+    search_page_entries: int = 3
     # The maximum padding of the register workload's items.
     padding_bytes: int = 0
     # The probability that a new stream starts by resending the last messages of the broken one.
@@ -191,6 +195,11 @@ class Knobs:
         return 60.0 + 15.0 * self.pace if Load.BACKUPS in self.loads or Load.TRIGGERS in self.loads else 0.0
 
     @property
+    def vector_states_s(self) -> float:
+        """The minimum time that an added vector index takes to become ACTIVE."""
+        return (self.vectors.creating_ms + self.vectors.backfilling_ms) / 1000
+
+    @property
     def has_workers(self) -> bool:
         """Whether the cluster has jobs that need workers."""
         return bool(self.jobs_bound_s or self.regions.own) or self.encryption is not Encryption.NONE
@@ -216,9 +225,11 @@ class Knobs:
         """The time within which the cluster must become quiescent after the last fault.
 
         It covers noticing a broken stream, reconnecting, elections and restarting a stalled snapshot. With small index
-        limits, it also covers a backlog of hundreds of changes that pass through slow disks two at a time.
+        limits, it also covers a backlog of hundreds of changes that pass through slow disks two at a time. Up to three
+        vector indexes may still have to be added, one after another.
         """
-        return (15.0 if self.index_limits == IndexLimits() else 60.0) * self.pace + self.jobs_bound_s
+        waits_s = self.jobs_bound_s + 3 * self.vector_states_s
+        return (15.0 if self.index_limits == IndexLimits() else 60.0) * self.pace + waits_s
 
 
 _SMALL = IndexLimits(step_items_max=3, batch_records_max=4, backfill_outbox_records_max=8)
@@ -260,6 +271,8 @@ _ALSO_AUTOMATIC_PROBABILITY = 0.15
 _AUTOMATIC_SPLIT_BYTES = 1000
 # Seeds with these remainders modulo 7 use encryption. That reaches every kind of run in a mixed batch.
 _ENCRYPTED_REMAINDERS: tuple[int, ...] = (5, 6)
+# Seeds with these remainders modulo 11 also run the vectors workload. No other choice uses that modulus.
+_VECTOR_REMAINDERS: tuple[int, ...] = (4, 8)
 _SMALL_CHANGES = [change for change in NodeChange if change is not NodeChange.REPLACE_FOUNDERS] + [NodeChange.LOSE]
 
 
@@ -364,8 +377,17 @@ def with_throttling(drawn: Knobs) -> Knobs:
     return replace(drawn, loads=(Load.THROTTLED, Load.FROZEN), faults=faults, adds_index=False)
 
 
+def _with_vectors(drawn: Knobs, seed: int) -> Knobs:
+    if seed % 11 not in _VECTOR_REMAINDERS:
+        return drawn
+    draw = random.Random(f"{seed}/vector knobs")
+    vectors, entries = draw.choice((drawn.vectors, VectorSettings())), draw.choice((1, 3, 8))
+    return replace(drawn, loads=(*drawn.loads, Load.VECTORS), vectors=vectors, search_page_entries=entries)
+
+
 def with_extra_loads(drawn: Knobs, seed: int, weight: float = 1.0) -> Knobs:
-    """In a small share of the seeds, add some workloads from `_EXTRA_LOADS`. `weight` multiplies that share."""
+    """Add vectors to two of 11 seeds, and some `_EXTRA_LOADS` to a small share, which `weight` multiplies."""
+    drawn = _with_vectors(drawn, seed)
     draw = random.Random(f"{seed}/extra loads")
     if draw.random() >= _EXTRA_LOADS_PROBABILITY * weight:
         return drawn

@@ -99,6 +99,7 @@ class Process(Incarnation):
                 index_wait_ms=machine.knobs.index_wait_ms,
                 streams=machine.knobs.streams,
                 membership=machine.knobs.membership,
+                vectors=machine.knobs.vectors,
                 **_automatic_splits(machine.knobs),
             ),
             store=self.store,

@@ -7,7 +7,7 @@ from contextlib import ExitStack, contextmanager
 from types import ModuleType
 
 from node.encryption import store, upkeep
-from node.evaluation import raw_pages
+from node.evaluation import raw_pages, search_pages
 from node.indexing import backfill, feeder
 from node.leader import indexes
 from node.machine import requests, transactions
@@ -39,6 +39,7 @@ def seed_limits(knobs: Knobs) -> Iterator[None]:
         (backfill, "STEP_ITEMS_MAX"): knobs.index_limits.step_items_max,
         (feeder, "BATCH_RECORDS_MAX"): knobs.index_limits.batch_records_max,
         (indexes, "BACKFILL_OUTBOX_RECORDS_MAX"): knobs.index_limits.backfill_outbox_records_max,
+        (search_pages, "PAGE_ENTRIES_MAX"): knobs.search_page_entries,
         (limits, "TICK_MS"): knobs.router_tick_ms,
     }
     if knobs.object_bytes:

@@ -9,6 +9,7 @@ created no table. The checks share no code with the encryption.
 from __future__ import annotations
 
 import re
+import struct
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any
@@ -22,8 +23,11 @@ from simulation.table import TABLE_KEY
 from simulation.world import World
 from wire import catalog_pb2 as pb
 
-# Matches the name and the start of the value of any item attribute, or a key attribute in a table definition.
-_MARKER = re.compile(rb'\w":\{"[SN]":"|\x05\n\x01[gkv]\x10\x01|"AttributeName"')
+# The last elements of every vector that a workload writes.
+VECTOR_MARKER = (0.7, -0.3)
+_PACKED = re.escape(struct.pack("<2f", *VECTOR_MARKER))
+# Matches the start of any item attribute, a key attribute in a table definition, or a packed vector.
+_MARKER = re.compile(rb'\w":\{"[SN]":"|\x05\n\x01[gkv]\x10\x01|"AttributeName"|' + _PACKED)
 _ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
 _ALL_KEYS = b"", b"\xff" * 64
 

@@ -175,9 +175,10 @@ def _table_changes(view: ClusterSnapshot) -> Samples:
         if not (table.load_job_json or table.recordings or table.has_plaintext_archive or table.global_table.id):
             nodes = [node.id for node in view.catalog.nodes]
             is_healthy = view.has_routers and view.is_healthy(nodes=nodes) and view.have_space(nodes)
-            yield Sample(
-                f"table {table.table_id}", _table_work(view), is_healthy and not _waits_for_learner(view, table)
-            )
+            # Each new catalog leader restarts the minimum duration of a vector index's state.
+            is_timed = is_healthy and any(index.HasField("vector") for index in table.indexes)
+            measure = _table_work(view), view.group(CATALOG_PARTITION).term if is_timed else None
+            yield Sample(f"table {table.table_id}", measure, is_healthy and not _waits_for_learner(view, table))
 
 
 def _transactions(view: ClusterSnapshot) -> Samples:
@@ -297,7 +298,7 @@ def rows(knobs: Knobs, settings: ClusterSettings) -> list[WatchedJob]:
         WatchedJob("index feed", _feeds, step_s, ()),
         WatchedJob("backfill", _backfills, step_s, ()),
         WatchedJob("rewrite", _rewrites, step_s, ("encryption",)),
-        WatchedJob("change", _table_changes, step_s + knobs.split_report_delay_s, ("tables",)),
+        WatchedJob("change", _table_changes, step_s + knobs.split_report_delay_s + knobs.vector_states_s, ("tables",)),
         WatchedJob("transaction recovery", _transactions, step_s, ()),
         WatchedJob("expiry", _expiries, step_s + knobs.ttl_sweep_interval_ms / 1000, ("expiry",)),
         WatchedJob("trim", _trims, step_s + knobs.streams.retention_ms / 1000, ("tables",)),

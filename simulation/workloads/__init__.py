@@ -16,6 +16,7 @@ from simulation.workloads.throttled import Frozen, Throttled
 from simulation.workloads.transactions import Transactions
 from simulation.workloads.transfers import Transfers
 from simulation.workloads.triggers import Triggers
+from simulation.workloads.vectors import Vectors
 
 _WORKLOADS: dict[Load, type[Workload]] = {
     Load.REGISTERS: Registers,
@@ -31,6 +32,7 @@ _WORKLOADS: dict[Load, type[Workload]] = {
     Load.THROTTLED: Throttled,
     Load.FROZEN: Frozen,
     Load.TRIGGERS: Triggers,
+    Load.VECTORS: Vectors,
 }
 
 

@@ -28,7 +28,18 @@ _ON_DEMAND = {"BillingMode": "PAY_PER_REQUEST"}
 _SLEEP = asyncio.sleep
 # These operations respond only after they have taken effect, so they get a longer timeout.
 _SLOW_ACTIONS = frozenset(("CreateTable", "DeleteTable", "UpdateTable"))
-READS = frozenset(("GetItem", "Query", "Scan", "TransactGetItems", "DescribeStream", "GetShardIterator", "GetRecords"))
+READS = frozenset(
+    (
+        "GetItem",
+        "Query",
+        "Scan",
+        "SearchVectors",
+        "TransactGetItems",
+        "DescribeStream",
+        "GetShardIterator",
+        "GetRecords",
+    )
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,7 +185,7 @@ def is_active(response: ClientResponse) -> bool:
     if not response.is_ok:
         return False
     table = response.body["Table"]
-    indexes = table.get("GlobalSecondaryIndexes", ())
+    indexes = (*table.get("GlobalSecondaryIndexes", ()), *table.get("VectorIndexes", ()))
     return table["TableStatus"] == "ACTIVE" and all(index["IndexStatus"] == "ACTIVE" for index in indexes)
 
 

@@ -33,7 +33,7 @@ def _added_index(name: str) -> dict[str, Any]:
     return {"IndexName": name, "KeySchema": key_schema(("k", "g")), "Projection": projection}
 
 
-def _string_attributes(*names: str) -> list[dict[str, str]]:
+def string_attributes(*names: str) -> list[dict[str, str]]:
     return [{"AttributeName": name, "AttributeType": "S"} for name in names]
 
 
@@ -63,7 +63,7 @@ class Indexes(Registers):
         await self.make_table(
             self.table,
             ("g", "k"),
-            AttributeDefinitions=_string_attributes("g", "k", "v"),
+            AttributeDefinitions=string_attributes("g", "k", "v"),
             LocalSecondaryIndexes=[local],
             GlobalSecondaryIndexes=[moving],
         )
@@ -92,22 +92,23 @@ class Indexes(Registers):
         if self.context.knobs.drops_index:
             await asyncio.sleep(self._scaled(DROPPED_AFTER_S))
             self._added_names.discard("by-key")
-            await self._update({"Delete": {"IndexName": "by-key"}}, "ResourceNotFound")
+            await self._update(self.index_update("Delete", "by-key"), "ResourceNotFound")
             # Replace it with an identical index, which receives the same writes as the dropped one.
             await self._add("by-key-again", 0.0)
 
     async def _add(self, name: str, after_s: float) -> None:
         await asyncio.sleep(after_s)
         self._added_names.add(name)
-        await self._update({"Create": _added_index(name)}, "already exist")
+        await self._update(self.index_update("Create", name), "already exist")
+
+    def index_update(self, action: str, name: str) -> dict[str, Any]:
+        """Return the members of the UpdateTable request that creates or deletes an index."""
+        update = {action: _added_index(name) if action == "Create" else {"IndexName": name}}
+        return {"AttributeDefinitions": string_attributes("g", "k", "v"), "GlobalSecondaryIndexUpdates": [update]}
 
     async def _update(self, change: dict[str, Any], done_already: str) -> None:
         """Retry an index update until it succeeds. The error `done_already` means that an earlier attempt succeeded."""
-        request = {
-            "TableName": self.table,
-            "AttributeDefinitions": _string_attributes("g", "k", "v"),
-            "GlobalSecondaryIndexUpdates": [change],
-        }
+        request = {"TableName": self.table, **change}
 
         def is_accepted(response: ClientResponse) -> bool:
             return response.is_ok or done_already in response.code
@@ -208,13 +209,15 @@ class Indexes(Registers):
     async def finish(self) -> None:
         """Read every register, and scan the global index as a client would."""
         await super().finish()
-        request: dict[str, Any] = {"TableName": self.table, "IndexName": BY_VALUE}
+        self._found_at_end = {item["k"]["S"]: item["v"]["S"] for item in await self.scan(IndexName=BY_VALUE)}
+
+    async def scan(self, **members: Any) -> list[dict[str, Any]]:
+        request, items = {"TableName": self.table, **members}, []
         while True:
             response = await self.send_until("Scan", request, lambda response: response.is_ok)
-            for item in response.body["Items"]:
-                self._found_at_end[item["k"]["S"]] = item["v"]["S"]
+            items += response.body["Items"]
             if "LastEvaluatedKey" not in response.body:
-                return
+                return items
             request["ExclusiveStartKey"] = response.body["LastEvaluatedKey"]
 
     def check(self) -> None:

@@ -18,6 +18,7 @@ from simulation.workloads.base import WORKERS, Workload, WorkloadContext
 from simulation.workloads.streams import Streams
 from simulation.workloads.throttled import Throttled
 from simulation.workloads.triggers import Triggers, counts_of
+from simulation.workloads.vectors import Vectors
 from simulation.world import World
 
 # These times are in seconds, and are scaled by `Knobs.pace`. Setup covers elections, the catalog and the tables.
@@ -115,3 +116,5 @@ class Workloads:
                 report.of_kind |= {f"{what}_{load.counted_as}": count for what, count in sorted(load.counts.items())}
             elif isinstance(load, Triggers):
                 report.of_kind |= counts_of(load.findings)
+            elif isinstance(load, Vectors):
+                report.of_kind["searches"] = load.searches

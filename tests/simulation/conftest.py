@@ -30,3 +30,4 @@ def fixed_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(knobs, "_NODE_CHANGES_PROBABILITY", 0.0)
     monkeypatch.setattr(knobs, "_SPLITS_PROBABILITY", 0.0)
     monkeypatch.setattr(knobs, "_EXTRA_LOADS_PROBABILITY", 0.0)
+    monkeypatch.setattr(knobs, "_VECTOR_REMAINDERS", ())

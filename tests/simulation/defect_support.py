@@ -81,6 +81,7 @@ class Defect:
         patch.setattr(knobs, "_NODE_CHANGES_PROBABILITY", 0.0)
         patch.setattr(knobs, "_SPLITS_PROBABILITY", 0.0)
         patch.setattr(knobs, "_EXTRA_LOADS_PROBABILITY", 0.0)
+        patch.setattr(knobs, "_VECTOR_REMAINDERS", ())
         patch.setattr(knobs, "_ENCRYPTED_REMAINDERS", ())
         patch.setattr(run, "draw_knobs", lambda randomness: self._shaped(draw_knobs(randomness)))
         self.amid(patch)

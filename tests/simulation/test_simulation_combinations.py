@@ -28,6 +28,7 @@ OF_LOADS = {
     Load.STREAMS: {"streams", "transactions"},
     Load.BACKUPS: {"backups", "transactions"},
     Load.THROTTLED: {"throttling", "indexes"},
+    Load.VECTORS: {"vectors", "indexes"},
     Load.TRIGGERS: {"triggers", "time to live", "streams"},
 }
 OF_KNOBS = {

@@ -8,13 +8,14 @@ from itertools import count
 
 import pytest
 
+from dynamo.vectors import pack
 from node.encryption import store
 from node.encryption.areas import END
 from node.encryption.rows import RowCipher
 from node.storage import keyspace
 from replication.ports import Family
 from services.archive.zstd import zstd
-from simulation.encryption.plaintext import PlaintextChecks
+from simulation.encryption.plaintext import VECTOR_MARKER, PlaintextChecks
 from simulation.knobs import Encryption, draw_knobs, with_encryption
 from simulation.run import run_seed
 from simulation.table import TABLE_KEY, key_item, to_item
@@ -28,6 +29,7 @@ Patch = pytest.MonkeyPatch
 # These runs are the shortest.
 KIND = "transactions"
 RECORD = to_item("g0r0", "v1")
+VECTOR = pack([{"N": str(element)} for element in VECTOR_MARKER])
 
 
 def first_seed(way: Encryption) -> int:
@@ -99,7 +101,9 @@ def test_only_the_rows_of_encrypted_tables_must_be_encrypted() -> None:
 
 
 @pytest.mark.fast
-@pytest.mark.parametrize("data", [RECORD, pb.Table(partition_key={"name": "g", "type": pb.KEY_S}).SerializeToString()])
+@pytest.mark.parametrize(
+    "data", [RECORD, VECTOR, pb.Table(partition_key={"name": "g", "type": pb.KEY_S}).SerializeToString()]
+)
 def test_logs_and_the_archive_must_be_encrypted_once_all_tables_are(data: bytes) -> None:
     checks = checks_of(pb.ENCRYPTED, pb.ENCRYPTED)
     with pytest.raises(Violation, match="plaintext in LOG"):

@@ -1,0 +1,189 @@
+"""Vectors: the indexes workload, on a table that also has vector indexes and some fixed items, which never change.
+
+The indexes that it adds and drops are vector indexes. Scores are recomputed here, without the production code.
+Invariants: a search returns distinct, committed items that meet its conditions, best first. It misses no fixed item
+once every replica has synced their entries, and no item at all once the cluster is quiescent.
+"""
+
+from __future__ import annotations
+
+import math
+import random
+from array import array
+from typing import Any, NamedTuple
+
+from dynamo.values import Item
+from node.machine.state import PartitionState
+from runtime.hybrid_clock import HybridClock
+from runtime.json_type import Json
+from simulation.disks.contents import DiskContents
+from simulation.encryption.plaintext import VECTOR_MARKER
+from simulation.workloads.base import concurrently
+from simulation.workloads.indexes import Indexes, string_attributes
+from simulation.workloads.registers import key_of, value_in
+from testbed.histories.records import Action
+
+# The distance function and HASH attribute of each index. All indexes have the inline filter "color".
+_INITIAL = {"nearest": ("EUCLIDEAN", ""), "by-tenant": ("COSINE", "tenant")}
+_ADDED = {"by-key": ("DOT_PRODUCT", ""), "by-key-again": ("DOT_PRODUCT", "tenant"), "by-key-last": ("COSINE", "")}
+_INDEXES = _INITIAL | _ADDED
+_CHOICES = {"tenant": ("t0", "t1"), "color": ("red", "blue")}
+_NOT_SEARCHABLE = ("does not have the specified index", "Cannot search backfilling")
+_TOLERANCE = 1e-9
+
+
+class Search(NamedTuple):
+    name: str
+    vector: list[Json]
+    top_k: int
+    conditions: Item
+
+    def members(self) -> Json:
+        members = {"IndexName": self.name, "SearchVector": self.vector, "TopK": self.top_k}
+        if self.conditions:
+            members["SearchConditionExpression"] = " AND ".join(f"{name} = :{name}" for name in self.conditions)
+            members["ExpressionAttributeValues"] = {f":{name}": value for name, value in self.conditions.items()}
+        return members
+
+    def matches(self, item: Item) -> bool:
+        return "e" in item and all(item.get(name) == value for name, value in self.conditions.items())
+
+    def score(self, item: Item) -> float:
+        left, right = (array("f", (float(one["N"]) for one in vector)) for vector in (self.vector, item["e"]["L"]))
+        dot = math.fsum(x * y for x, y in zip(left, right, strict=True))
+        cosine = dot / (math.hypot(*left) * math.hypot(*right))
+        return {"EUCLIDEAN": math.dist(left, right), "COSINE": 1 - cosine, "DOT_PRODUCT": dot}[_INDEXES[self.name][0]]
+
+    def problem_in(self, results: list[Json], possible: list[Item], required: list[Item]) -> str:
+        """Describe what is wrong with the results. The index holds all `required` items, and only `possible` ones."""
+        sign = -1 if _INDEXES[self.name][0] == "DOT_PRODUCT" else 1
+        ranks, keys = [sign * one["Score"] for one in results], [one["Item"]["k"]["S"] for one in results]
+        if len(set(keys)) < len(keys):
+            return "repeats an item"
+        if ranks != sorted(ranks) or len(results) > self.top_k:
+            return "is out of order or too long"
+        for one in results:
+            item = next((item for item in possible if self.matches(item) and one["Item"] == _projected(item)), None)
+            if item is None or abs(self.score(item) - one["Score"]) > _TOLERANCE:
+                return f"has the wrong result {one}"
+        worst = ranks[-1] - _TOLERANCE if len(results) == self.top_k else math.inf
+        better = {item["k"]["S"] for item in required if self.matches(item) and sign * self.score(item) < worst}
+        return f"misses {sorted(missed)}" if (missed := better.difference(keys)) else ""
+
+
+def _projected(item: Item) -> Item:
+    return {name: value for name, value in item.items() if name not in ("e", "padding")}
+
+
+def _draw_vector(rng: random.Random) -> list[Json]:
+    """Few vectors are possible, so equal scores are common."""
+    return [{"N": str(element)} for element in (*rng.choices((-2, -0.1, 0, 1, 3.3), k=2), *VECTOR_MARKER)]
+
+
+def _draw_attributes(rng: random.Random) -> Item:
+    return {"e": {"L": _draw_vector(rng)}} | {name: {"S": rng.choice(values)} for name, values in _CHOICES.items()}
+
+
+def _draw_search(name: str, rng: random.Random) -> Search:
+    names = filter(None, (_INDEXES[name][1], rng.choice(("", "color"))))
+    conditions: Item = {one: {"S": rng.choice(_CHOICES[one])} for one in names}
+    return Search(name, _draw_vector(rng), rng.choice((1, 4, 100)), conditions)
+
+
+def _definition(name: str) -> Json:
+    distance, hashed = _INDEXES[name]
+    roles = {hashed: "HASH", "color": "INLINE_FILTER"}
+    return {
+        "IndexName": name,
+        "VectorAttribute": {"AttributeName": "e"},
+        "Dimensions": 4,
+        "DistanceFunction": distance,
+        "Projection": {"ProjectionType": "INCLUDE", "NonKeyAttributes": ["v"] if hashed else ["v", "tenant"]},
+        "SearchSchema": [{"AttributeName": one, "SearchSchemaElementType": role} for one, role in roles.items() if one],
+    }
+
+
+class Vectors(Indexes):
+    name = table = "vectors"
+    letter = "u"
+
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self.searches = 0
+        self.fixed = [key_of(f"f{number}") | _draw_attributes(self.rng) for number in range(10)]
+        # The indexes that have served a search, and the ids of those whose fixed items have reached every replica.
+        self._searchable = set(_INITIAL)
+        self._settled: set[int] = set()
+
+    async def make_table(self, name: str, keys: tuple[str, ...], **more: Any) -> None:
+        more["AttributeDefinitions"] += string_attributes(*_CHOICES)
+        await super().make_table(name, keys, VectorIndexes=[_definition(one) for one in _INITIAL], **more)
+        await concurrently(self.send_until_ok("r1", "PutItem", {"TableName": name, "Item": one}) for one in self.fixed)
+
+    def index_update(self, action: str, name: str) -> Json:
+        update = {action: _definition(name) if action == "Create" else {"IndexName": name}}
+        return {"AttributeDefinitions": string_attributes(*_CHOICES), "VectorIndexUpdates": [update]}
+
+    def item(self, key: str, value: str) -> Item:
+        """Derive the vector, tenant and color from the value. Each of them is sometimes missing."""
+        rng = random.Random(value)
+        present = {name: one for name, one in _draw_attributes(rng).items() if rng.random() < 0.85}
+        return super().item(key, value) | present
+
+    async def step(self, worker: int, rng: random.Random) -> None:
+        if rng.random() < 0.6:
+            await self.search(worker, _draw_search(rng.choice([*_INITIAL, *sorted(self._added_names)]), rng))
+        else:
+            await super().step(worker, rng)
+
+    async def search(self, worker: int, search: Search, scanned: list[Item] | None = None) -> bool:
+        """Send and check a search, and return whether it succeeded. `scanned` has all items of a quiescent table."""
+        name, request = search.name, {"TableName": self.table, **search.members()}
+        was_searchable, index_id = name in self._searchable, self.index_id(name)
+        was_settled = was_searchable and self._is_settled(index_id)
+        response = await self.send(worker, "SearchVectors", request)
+        if not response.is_ok:
+            must_exist = was_searchable and name in (*_INITIAL, *self._added_names)
+            if must_exist or not any(text in response.code for text in _NOT_SEARCHABLE):
+                self.check_not_rejected(response, request)
+            return False
+        self.searches += 1
+        self._searchable.add(name)
+        # Encryption replaces an index with a copy, which a lagging follower may not have filled yet.
+        required = self.fixed if was_settled and self.index_id(name) == index_id else []
+        results, possible = response.body["SearchResults"], list(self.fixed)
+        for item in (one["Item"] for one in results if "v" in one["Item"]):
+            self._record_read(self._call(item["k"]["S"], Action.READ), value_in(item), is_strong=False)
+            possible.append(self.item(item["k"]["S"], item["v"]["S"]))
+        if problem := search.problem_in(results, scanned or possible, scanned or required):
+            raise self.violation(f"a search {problem}: {request} returned {results}")
+        return True
+
+    def index_id(self, name: str) -> int:
+        table = self._newest_table()
+        return next((index.index_id for index in (table.indexes if table else ()) if index.name == name), 0)
+
+    def _is_settled(self, index_id: int) -> bool:
+        """Whether every replica has synced the entries of the fixed items, which have no attribute "v"."""
+        if index_id and index_id not in self._settled:
+            held: dict[int, set[bytes]] = {}
+            for machine in self.context.machines.values():
+                disk = DiskContents(machine, machine.store.crash())
+                for group_id in disk.logs:
+                    rows = PartitionState(disk.store, group_id, HybridClock(machine.clock)).rows_after(index_id, b"")
+                    keys = {key for key, value in rows if b'"v":' not in value}
+                    held[group_id] = held.get(group_id, keys) & keys
+            if len(set().union(*held.values())) == len(self.fixed):
+                self._settled.add(index_id)
+        return index_id in self._settled
+
+    async def finish(self) -> None:
+        """Compare searches of every index with a scan of the table."""
+        await super().finish()
+        scanned = await self.scan(ConsistentRead=True)
+
+        async def compare(worker: int, name: str) -> None:
+            while not await self.search(worker, _draw_search(name, self.rng), scanned):
+                await self.pause()
+
+        await concurrently(compare(*pair) for pair in enumerate(sorted([*_INITIAL, *self._added_names] * 4)))
