@@ -347,3 +347,8 @@ def test_a_private_link_that_cannot_work_is_refused(text: str, problem: str) -> 
 def test_an_encrypted_clusters_file_has_no_keys_that_earlier_versions_refuse() -> None:
     written = load_settings("security: {encryption: all}", "cluster.yaml").model_dump(mode="json")
     assert (written["security"], "private_links" in written) == ({"encryption": "all", "root_key_file": ""}, False)
+
+
+def test_a_changed_capacity_section_has_newer_keys_only_if_they_are_used() -> None:
+    written = CapacitySettings(throttling=True, vector_write_bytes=5).model_dump(mode="json")
+    assert [name for name in written if name.startswith("vector")] == ["vector_write_bytes"]

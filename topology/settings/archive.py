@@ -6,13 +6,13 @@ Invariant: directories, addresses and credentials come from the settings, never 
 from __future__ import annotations
 
 import re
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
-from pydantic import Field, SerializerFunctionWrapHandler, model_serializer
+from pydantic import Field
 
 from runtime.texts import codec_name
 from topology.settings.functions import Credential, Endpoint, is_path, must_be
-from topology.settings.values import Section
+from topology.settings.values import ExtendedSection, Section
 
 S3_SCHEME: Final = "s3://"
 BUCKET_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,254}")
@@ -40,7 +40,7 @@ class ArchiveSettings(Section):
     incremental_export_ms_min: Annotated[int, Field(ge=0, le=_DAY_MS)] = 900_000
 
 
-class S3Settings(Section):
+class S3Settings(ExtendedSection):
     """Where buckets are stored: on the S3-compatible server at `endpoint`, or otherwise in local directories."""
 
     endpoint: Endpoint = ""
@@ -53,8 +53,4 @@ class S3Settings(Section):
         str, must_be(lambda text: not text or codec_name(text), "an encoding such as cp1252")
     ] = ""
 
-    @model_serializer(mode="wrap", when_used="json")
-    def _without_unused_keys(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """Omit unused new keys, because older versions read the resolved file during an upgrade and reject them."""
-        newer = ("credential_chain", "import_encoding")
-        return {name: value for name, value in serialize(self).items() if value or name not in newer}
+    newer_keys = ("credential_chain", "import_encoding")

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from pydantic import Field
 
-from topology.settings.values import Section
+from topology.settings.values import ExtendedSection
 
 _Units = Annotated[int, Field(ge=1, le=1_000_000_000)]
 _Bytes = Annotated[int, Field(ge=1, le=1 << 40)]
@@ -14,7 +14,7 @@ _Seconds = Annotated[int, Field(ge=1, le=3600)]
 _Periods = Annotated[int, Field(ge=1, le=60)]
 
 
-class CapacitySettings(Section):
+class CapacitySettings(ExtendedSection):
     """The `capacity` section. The defaults are the values that AWS documents."""
 
     throttling: bool = False
@@ -33,3 +33,5 @@ class CapacitySettings(Section):
     scaling_period_s: _Seconds = 60
     scale_out_periods: _Periods = 2
     scale_in_periods: _Periods = 15
+
+    newer_keys = ("vector_search_bytes", "vector_write_bytes")

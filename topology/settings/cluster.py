@@ -13,10 +13,8 @@ from pydantic import (
     BaseModel,
     BeforeValidator,
     Field,
-    SerializerFunctionWrapHandler,
     StringConstraints,
     ValidationError,
-    model_serializer,
 )
 from pydantic_core import ErrorDetails, PydanticCustomError
 
@@ -34,7 +32,7 @@ from topology.settings.functions import DestinationSettings, FunctionSettings, K
 from topology.settings.partitions import PartitionSettings, SplitSettings
 from topology.settings.regions import OtherRegion, RegionSettings
 from topology.settings.security import KmsSettings, PrivateLink, SecuritySettings
-from topology.settings.values import Section
+from topology.settings.values import ExtendedSection, Section
 from topology.settings.vectors import VectorSettings
 from topology.settings.yaml_lines import Document, InvalidFile, Path, Problem, parse
 
@@ -159,7 +157,7 @@ class TimeoutSettings(Section):
     index_wait_ms: Annotated[int, Field(ge=0, le=INDEX_WAIT_MS_MAX)] = 0
 
 
-class LimitSettings(Section):
+class LimitSettings(ExtendedSection):
     """Limits on queues and resources (invariant 8 in docs/internals/architecture.md)."""
 
     request_body_bytes_max: Annotated[int, Field(ge=1024, le=32 * MIB)] = 16 * MIB
@@ -172,12 +170,7 @@ class LimitSettings(Section):
     tables_max: Annotated[int, Field(ge=1, le=100_000)] = 2500
     function_processes_max: Annotated[int, Field(ge=1, le=1024)] = 32
 
-    @model_serializer(mode="wrap", when_used="json")
-    def _without_unused_keys(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """Omit new keys that have their defaults, because older versions reject them during an upgrade."""
-        newer = ("function_processes_max",)
-        unused = [name for name in newer if getattr(self, name) == LimitSettings.model_fields[name].default]
-        return {name: value for name, value in serialize(self).items() if name not in unused}
+    newer_keys = ("function_processes_max",)
 
 
 class BackgroundSettings(Section):
@@ -213,7 +206,7 @@ class LoggingSettings(Section):
     level: Literal["debug", "info", "warning", "error"] = "info"
 
 
-class ClusterSettings(Section):
+class ClusterSettings(ExtendedSection):
     cluster: ClusterIdentity = ClusterIdentity()
     account_id: AccountId = DEFAULT_ACCOUNT
     nodes: Annotated[tuple[NodeSettings, ...], Field(min_length=1, max_length=1024)]
@@ -245,14 +238,10 @@ class ClusterSettings(Section):
     fault_injection: FaultInjectionSettings = FaultInjectionSettings()
     logging: LoggingSettings = LoggingSettings()
 
-    @model_serializer(mode="wrap", when_used="json")
-    def _without_unused_sections(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """Omit the newer sections that are at their defaults. During an upgrade, older versions would reject them."""
-        newer = ["streams", "functions", "failure_destinations", "kinesis", "archive", "s3", "regions", "membership"]
-        newer += ["security", "kms", "private_links", "dax", "capacity", "dynamodb_local", "splits", "account_id"]
-        newer += ["vectors"]
-        unused = [name for name in newer if getattr(self, name) == ClusterSettings.model_fields[name].default]
-        return {name: part for name, part in serialize(self).items() if name not in unused}
+    newer_keys = (
+        *("streams", "functions", "failure_destinations", "kinesis", "archive", "s3", "regions", "membership"),
+        *("security", "kms", "private_links", "dax", "capacity", "dynamodb_local", "splits", "account_id", "vectors"),
+    )
 
     @property
     def chosen_account(self) -> str | None:

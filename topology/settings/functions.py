@@ -7,20 +7,18 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from typing import Annotated, Any, Final, Self
+from typing import Annotated, Final, Self
 from urllib.parse import urlsplit
 
 from pydantic import (
     AfterValidator,
     BeforeValidator,
     Field,
-    SerializerFunctionWrapHandler,
-    model_serializer,
     model_validator,
 )
 from pydantic_core import PydanticCustomError
 
-from topology.settings.values import Section
+from topology.settings.values import ExtendedSection, Section
 
 # These names become part of file names.
 NAME: Final = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,255}")
@@ -94,7 +92,7 @@ Credential = Annotated[str, must_be(re.compile(r"[!-~]+").fullmatch, "ASCII with
 Endpoint = Annotated[str, must_be(lambda text: not text or is_url(text), "a URL")]
 
 
-class FunctionSettings(Section):
+class FunctionSettings(ExtendedSection):
     """Maps a Lambda function name to the Python handler or URL that implements it."""
 
     name: Annotated[str, must_be(_is_function_name, f"1 to {_FUNCTION_NAME_CHARACTERS_MAX} {_NAME_CHARACTERS}")]
@@ -117,11 +115,7 @@ class FunctionSettings(Section):
             raise PydanticCustomError("two_identities", "give either a role or AWS_ACCESS_KEY_ID in env, not both")
         return self
 
-    @model_serializer(mode="wrap", when_used="json")
-    def _without_unused_keys(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """Omit unused new keys, because older versions read the same files during an upgrade and reject them."""
-        optional = ("root", "python", "env", "role")
-        return {key: value for key, value in serialize(self).items() if value or key not in optional}
+    newer_keys = ("root", "python", "env", "role")
 
 
 class DestinationSettings(Section):

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Literal
+from typing import Annotated, Literal
 
-from pydantic import Field, SerializerFunctionWrapHandler, model_serializer
+from pydantic import Field
 
 from topology.base.ring import PARTITIONS_MAX
-from topology.settings.values import Section
+from topology.settings.values import ExtendedSection, Section
 
 _DAY_MS = 24 * 3600 * 1000
 _Count = Annotated[int, Field(ge=1, le=PARTITIONS_MAX)]
 
 
-class PartitionSettings(Section):
+class PartitionSettings(ExtendedSection):
     """How the hash ring is partitioned. On few cores, fewer partitions are faster because their batches are larger."""
 
     count: _Count = 6
@@ -24,11 +24,7 @@ class PartitionSettings(Section):
     # (local.settings.resolve). An unresolved `auto` acts as `spread`.
     leaders: Literal["auto", "spread", "one_az"] = "auto"
 
-    @model_serializer(mode="wrap", when_used="json")
-    def _without_unused_keys(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """Omit a default `count_max`, because older versions reject the key during an upgrade."""
-        is_unused = self.count_max == PartitionSettings.model_fields["count_max"].default
-        return {name: value for name, value in serialize(self).items() if not (is_unused and name == "count_max")}
+    newer_keys = ("count_max",)
 
     @property
     def count_limit(self) -> int:

@@ -5,12 +5,12 @@ Invariant: key files, addresses and credentials come from the settings, never fr
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Final, Literal
 
-from pydantic import Field, SerializerFunctionWrapHandler, StringConstraints, model_serializer
+from pydantic import Field, StringConstraints
 
 from topology.settings.functions import Credential, Endpoint, is_path, must_be
-from topology.settings.values import Section
+from topology.settings.values import ExtendedSection, Section
 
 _DAY_MS: Final = 24 * 3600 * 1000
 
@@ -24,7 +24,7 @@ _OptionalPath = Annotated[str, must_be(lambda text: not text or is_path(text), "
 _Port = Annotated[int, Field(ge=0, le=65535)]
 
 
-class SecuritySettings(Section):
+class SecuritySettings(ExtendedSection):
     encryption: Literal["requested", "all"] = "requested"
     root_key_file: Annotated[str, must_be(_is_key_file, "an absolute path, or one that starts with ~/")] = ""
     # Users, roles, access keys and policies. If it is set, signatures are checked and policies are enforced.
@@ -32,11 +32,7 @@ class SecuritySettings(Section):
     # The directory that `trizone certs` writes. If it is set, every port uses TLS.
     certificates: _OptionalPath = ""
 
-    @model_serializer(mode="wrap", when_used="json")
-    def _without_unused_keys(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """Omit unused new keys, because older versions reject them during an upgrade."""
-        newer = ("access_file", "certificates")
-        return {name: value for name, value in serialize(self).items() if value or name not in newer}
+    newer_keys = ("access_file", "certificates")
 
 
 class PrivateLink(Section):

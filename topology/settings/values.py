@@ -9,9 +9,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from types import UnionType
-from typing import Annotated, Any, Literal, Union, get_args, get_origin
+from typing import Annotated, Any, ClassVar, Literal, Union, get_args, get_origin
 
-from pydantic import BaseModel, ConfigDict, model_validator
+from pydantic import BaseModel, ConfigDict, SerializerFunctionWrapHandler, model_serializer, model_validator
 
 # Excludes `1,000` and `1.000`, which mean a thousand or one by locale, and `010`, which could be eight or ten.
 _NUMBER = re.compile(r"[+-]?(0|[1-9][0-9]*)(\.(?!000$)[0-9]+)?([eE][+-]?[0-9]{1,2})?")
@@ -31,6 +31,21 @@ class Section(BaseModel):
             return given
         kinds = {field.alias or name: field.annotation for name, field in cls.model_fields.items()}
         return {key: coerce(value, kinds[key]) if key in kinds else value for key, value in given.items()}
+
+
+class ExtendedSection(Section):
+    """A section with keys that older versions reject. They read the same resolved file during a rolling upgrade."""
+
+    # These keys are omitted from the resolved file while they have their defaults.
+    newer_keys: ClassVar[tuple[str, ...]]
+
+    @model_serializer(mode="wrap", when_used="json")
+    def _without_unused_keys(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
+        defaults = {
+            name: type(self).model_fields[name].get_default(call_default_factory=True) for name in self.newer_keys
+        }
+        unused = [name for name, default in defaults.items() if getattr(self, name) == default]
+        return {name: value for name, value in serialize(self).items() if name not in unused}
 
 
 def coerce(value: object, kind: object) -> object:
