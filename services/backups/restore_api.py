@@ -25,6 +25,15 @@ from topology.base.job_kinds import BACKUP, RESTORE
 from wire.catalog_pb2 import NOT_ENCRYPTED
 
 
+def _fixed_part(index: Json) -> object:
+    """Return what an override cannot change: the keys that items were validated against, or a whole vector index."""
+    if "VectorAttribute" not in index:
+        return index.get("KeySchema")
+    projection = index["Projection"] | {"NonKeyAttributes": sorted(index["Projection"].get("NonKeyAttributes", ()))}
+    schema = sorted(index.get("SearchSchema", ()), key=lambda element: element["AttributeName"])
+    return index | {"Projection": projection, "SearchSchema": schema}
+
+
 def create_request(source: Json, request: Json) -> Json:
     """Build the CreateTable request for a restore from the source's description and the overrides. Pure."""
     mode_before = billing_mode_of(source)
@@ -44,9 +53,7 @@ def create_request(source: Json, request: Json) -> Json:
         known = {index["IndexName"]: for_mode(index) for index in indexes_of(source, member)}
         for index in request.get(member.removesuffix("es") + "Override", known.values()):
             before = known.get(index["IndexName"], {})
-            # The items were validated only against the key schemas of the source's indexes.
-            matches = before == index if member == "VectorIndexes" else before.get("KeySchema") == index["KeySchema"]
-            if not matches:
+            if _fixed_part(before) != _fixed_part(index):
                 raise validation(
                     f"Index {index['IndexName']} does not match a secondary index that existed in the source table "
                     "and cannot be created during the restore operation"

@@ -15,7 +15,8 @@ from services.backups.restore_api import create_request
 
 pytestmark = pytest.mark.unit
 
-PLAIN = vector_index("plain")
+PLAIN = vector_index("plain", Projection={"ProjectionType": "INCLUDE", "NonKeyAttributes": ["a", "b"]})
+UNSORTED = PLAIN | {"Projection": {"ProjectionType": "INCLUDE", "NonKeyAttributes": ["b", "a"]}}
 PROVISIONED = {"BillingModeOverride": "PROVISIONED", "ProvisionedThroughputOverride": UNITS}
 
 
@@ -31,6 +32,7 @@ def restored(overrides: dict[str, Any]) -> dict[str, Any]:
     [
         pytest.param({}, [NEAR, PLAIN], ["kind", "pk", "tenant"], id="all"),
         pytest.param({"VectorIndexOverride": [PLAIN]}, [PLAIN], ["pk"], id="some"),
+        pytest.param({"VectorIndexOverride": [UNSORTED]}, [UNSORTED], ["pk"], id="another order"),
         pytest.param({"VectorIndexOverride": [], **PROVISIONED}, None, ["pk"], id="none"),
     ],
 )
@@ -44,7 +46,7 @@ def test_an_override_selects_indexes(overrides: dict[str, Any], indexes: Any, at
     ("overrides", "text"),
     [
         ({"VectorIndexOverride": [vector_index("new")]}, "does not match"),
-        ({"VectorIndexOverride": [vector_index("plain", Dimensions=3)]}, "does not match"),
+        ({"VectorIndexOverride": [PLAIN | {"Dimensions": 3}]}, "does not match"),
         ({"VectorIndexOverride": [vector_index("near", "EUCLIDEAN")]}, "does not match"),
         ({"VectorIndexOverride": [PLAIN, PLAIN]}, "Duplicate index name"),
         (PROVISIONED, "only supported for PAY_PER_REQUEST"),
