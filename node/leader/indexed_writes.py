@@ -65,8 +65,7 @@ def evaluate_indexed(
             sizes = [index for index in indexes if index.kind is IndexKind.COLLECTION_SIZES]
             collection = evaluator.changes(sizes, operation.key, old, old).collection if sizes else None
             decision.collection_bytes = 0 if collection is None else bytes_before(collection[0], collection[1])
-        if decision.old_size and (vectors := [index for index in indexes if index.vector is not None]):
-            _use_packed_sizes(decision, evaluator.changes(vectors, operation.key, old, old))
+        measure_unchanged(decision, operation.key, old, indexes, evaluator)
         return decision, None
     changes = evaluator.changes(indexes, operation.key, old, decision.item)
     _use_packed_sizes(decision, changes)
@@ -83,6 +82,14 @@ def evaluate_indexed(
         _reported_collection_bytes(operation, effects),
     )
     return decision, effects
+
+
+def measure_unchanged(
+    decision: Decision, key: bytes, old: bytes | None, indexes: Sequence[IndexDefinition], evaluator: Evaluator
+) -> None:
+    """Count vectors as packed floats in the sizes of a decision that leaves the record `old` unchanged."""
+    if decision.old_size and (vectors := [index for index in indexes if index.vector is not None]):
+        _use_packed_sizes(decision, evaluator.changes(vectors, key, old, old))
 
 
 def _use_packed_sizes(decision: Decision, changes: Changes) -> None:

@@ -10,7 +10,7 @@ from typing import Final
 
 from node.evaluation.writes import OK, Decision, depends_on_item
 from node.indexing.changes import Effects
-from node.leader.indexed_writes import evaluate_indexed
+from node.leader.indexed_writes import evaluate_indexed, measure_unchanged
 from node.leader.pending import Draft
 from node.leader.transactions import OpenVote
 from node.leader.write_context import WriteContext, resolve_changes
@@ -113,7 +113,11 @@ class Ballot:
         if indexes is not None and kind != data_pb2.CHECK:
             return self._decide_indexed(action, context.evaluator.newest(key))
         if depends_on_item(action) or kind == data_pb2.CHECK:
-            return context.evaluator.decide(action, context.evaluator.newest(key)), None
+            old = context.evaluator.newest(key)
+            decision = context.evaluator.decide(action, old)
+            if indexes is not None:
+                measure_unchanged(decision, item_key, old, indexes, context.evaluator)
+            return decision, None
         item = action.item if kind == data_pb2.PUT else None
         return Decision(OK, changes=True, item=item), None
 

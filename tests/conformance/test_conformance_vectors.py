@@ -127,3 +127,6 @@ def test_writes_count_four_bytes_per_dimension(client: Any, tables: Tables) -> N
     assert cost("0.22345678901235", mode="TOTAL") == (2, None)
     unchanged = {"Key": item(pk="a"), "UpdateExpression": "REMOVE absent", "ReturnConsumedCapacity": "TOTAL"}
     assert client.update_item(TableName=table, **unchanged)["ConsumedCapacity"]["CapacityUnits"] == 2
+    check = {"ConditionCheck": {"TableName": table, "Key": item(pk="a"), "ConditionExpression": "attribute_exists(v)"}}
+    response = client.transact_write_items(TransactItems=[check], ReturnConsumedCapacity="TOTAL")
+    assert response["ConsumedCapacity"][0]["CapacityUnits"] == 4
