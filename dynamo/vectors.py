@@ -1,7 +1,7 @@
 """Validates, packs and measures the vectors of items, for the entries of vector indexes.
 
-A vector index is a global index (dynamo.indexes) whose values also hold the vector. JSON never contains a zero byte, so
-a value can be decoded without the index definition:
+A vector index is a global index (dynamo.indexes) whose values also hold the vector. The first zero byte after the
+record's size ends its JSON, so a value can be decoded without the index definition:
 
     record of the other projected attributes (dynamo.records) | 0x00 | little-endian 32-bit floats
 

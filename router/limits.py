@@ -130,6 +130,8 @@ DEPOSED_SILENCE_MS_MAX: Final = 500
 WRITE_CHECK_MS = 1_500
 # Partitions that one Scan page reads concurrently. Bounds the data that is buffered before the merge.
 SCAN_PARTITIONS_AT_ONCE_MAX = 16
+# A vector search is abandoned after this long. It is below boto3's timeout, so that retries do not pile up searches.
+SEARCH_S_MAX: Final = 50
 RETRY_MS_MIN: Final = 20
 RETRY_MS_MAX: Final = 200
 # A write that was rejected as overloaded is retried only with this much time left, as an overloaded node is slow.

@@ -26,7 +26,7 @@ def backfill_rates(catalog: pb.Catalog, settings: CapacitySettings) -> dict[int,
     """Return the write units per second that a backfill may use in one partition, by the id of each paced index.
 
     The indexes of a restore or an import are not paced, because their table is not ACTIVE yet. Neither are the unnamed
-    indexes that encryption rebuilds.
+    indexes that encryption rebuilds, or vector indexes.
     """
     switches = Switches(catalog, setting=settings.throttling)
     if not switches.is_any_on:

@@ -143,6 +143,6 @@ def find_index(call: Call, table: TableInfo, request: dict[str, Any]) -> IndexDe
     index = table.index(name)
     if index is None or index.state is IndexState.DELETING:
         raise denied(call, validation(f"The table does not have the specified index: {name}"))
-    if index.state is not IndexState.ACTIVE:
+    if index.state is not IndexState.ACTIVE and index.vector is None:
         raise denied(call, validation(f"Cannot read from backfilling global secondary index: {name}"))
     return index

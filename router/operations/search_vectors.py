@@ -12,13 +12,14 @@ from typing import Any, Final
 
 import orjson
 
-from dynamo.errors import validation
+from dynamo.errors import service_unavailable, validation
 from dynamo.expressions import check_substitutions_size
 from dynamo.indexes import IndexDefinition, IndexState
 from dynamo.limits import SEARCH_RESPONSE_BYTES_MAX, VECTOR_REQUEST_BYTES_MIN
 from dynamo.queries.searches import SEARCH_CONDITION, Search, parse_search, search_range
 from router.capacity.gate import Access, Metered
 from router.capacity.tickets import Ticket
+from router.limits import SEARCH_S_MAX
 from router.operations.call import Call, Services
 from router.operations.items import failure_error, result_error
 from router.operations.metering import CAPACITY_MODES
@@ -98,9 +99,10 @@ class _SearchRun:
         )
         projection, names = request.get("ProjectionExpression"), request.get("ExpressionAttributeNames")
         self._expressions = orjson.dumps({"projection": projection, "names": names, "conditions": search.conditions})
-        # The distance and item JSON of the best matches so far, best first.
+        # The distance and item JSON of the best matches so far, best first. Items beyond the response limit are empty.
         self._best: list[tuple[float, bytes]] = []
         self._entries_read = self._bytes_read = 0
+        self._deadline_s = services.clock.monotonic() + SEARCH_S_MAX
 
     def begin(self) -> None:
         first = self._page_at(self._range.start)
@@ -133,17 +135,27 @@ class _SearchRun:
         if result.status != data_pb2.OK:
             raise result_error(result)
         self._count(result, pending.ticket)
-        found, top_k = data_pb2.VectorMatches.FromString(result.item), self._search.top_k
-        # The sort is stable, so equal scores stay in key order.
-        self._best = sorted([*self._best, *zip(found.distances, found.items, strict=True)], key=itemgetter(0))[:top_k]
-        if len(self._best) == top_k:
-            self._search.below = self._best[-1][0]
+        if self.services.clock.monotonic() > self._deadline_s:
+            raise service_unavailable(f"The search did not finish within Trizone's limit of {SEARCH_S_MAX} seconds")
+        if result.item:
+            self._merge(data_pb2.VectorMatches.FromString(result.item))
         if result.last_key:
             self.continue_at(result.last_key + b"\x00", pending.ticket)
         elif pending.part.end != self._range.end:
             self.continue_at(pending.part.end, pending.ticket)
         else:
             self._respond(self._charge(pending.ticket))
+
+    def _merge(self, found: data_pb2.VectorMatches) -> None:
+        # The sort is stable, so equal scores stay in key order.
+        ranked = sorted([*self._best, *zip(found.distances, found.items, strict=True)], key=itemgetter(0))
+        self._best, size = [], 0
+        for distance, item in ranked[: self._search.top_k]:
+            size += len(item)
+            # Later pages can only push an item further down, so one that does not fit now never will.
+            self._best.append((distance, item if size <= SEARCH_RESPONSE_BYTES_MAX else b""))
+        if len(self._best) == self._search.top_k:
+            self._search.below = self._best[-1][0]
 
     def _has_table_changed(self) -> bool:
         return self.services.copy.tables.by_id.get(self._table.table_id) is not self._table
@@ -167,7 +179,7 @@ class _SearchRun:
         return size_bytes
 
     def _respond(self, charged_bytes: float) -> None:
-        if sum(len(item) for _, item in self._best) > SEARCH_RESPONSE_BYTES_MAX:
+        if not all(item for _, item in self._best):
             raise validation(
                 f"The search results exceed the limit of {SEARCH_RESPONSE_BYTES_MAX >> 20} MB. "
                 "Use a smaller TopK or a ProjectionExpression"

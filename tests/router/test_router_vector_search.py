@@ -12,7 +12,7 @@ from vector_requests import numbers, vector_index
 from dynamo.keys import KeyAttribute, KeySchema
 from dynamo.requests.vector_indexes import parse_vector_indexes
 from node.storage import keyspace
-from router.limits import CATALOG_READ_INTERVAL_MS_MAX
+from router.limits import CATALOG_READ_INTERVAL_MS_MAX, SEARCH_S_MAX
 from router.operations.index_messages import index_message
 from router.routing.pending import Failure
 from wire import catalog_pb2
@@ -77,6 +77,14 @@ def test_a_search_fails_if_one_partition_does_not_respond(store_bench: Any) -> N
     add_table(store_bench)
     store_bench.refuse = {5: Failure.NOT_DONE}
     assert store_bench.call("SearchVectors", SEARCH).error[0] == "ServiceUnavailable"
+
+
+def test_a_search_is_abandoned_at_its_deadline(store_bench: Any) -> None:
+    add_table(store_bench)
+    call = store_bench.dispatch("SearchVectors", SEARCH)
+    store_bench.pass_ms(SEARCH_S_MAX * 1000 + 1)
+    store_bench.run()
+    assert (call.error[0], len(store_bench.served)) == ("ServiceUnavailable", 1)
 
 
 def test_a_search_starts_again_if_its_index_is_replaced(store_bench: Any) -> None:
@@ -183,8 +191,9 @@ def test_a_backfilling_index_cannot_be_searched(store_bench: Any) -> None:
     assert store_bench.call("SearchVectors", SEARCH).error[1] == "Cannot search backfilling vector index: near"
 
 
-def test_other_reads_refuse_a_vector_index(store_bench: Any) -> None:
-    add_table(store_bench, hashed="tenant")
+@pytest.mark.parametrize("state", [catalog_pb2.INDEX_ACTIVE, catalog_pb2.INDEX_BACKFILLING])
+def test_other_reads_refuse_a_vector_index(store_bench: Any, state: int) -> None:
+    add_table(store_bench, state, hashed="tenant")
     scan, text = {"TableName": "docs", "IndexName": "near"}, "operation not supported on this index type"
     query = scan | {"KeyConditionExpression": "tenant = :v", "ExpressionAttributeValues": {":v": RED}}
     statement = {"Statement": """SELECT * FROM "docs"."near" WHERE tenant = 'red'"""}
