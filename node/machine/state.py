@@ -277,8 +277,10 @@ class PartitionState:
     def _switch_generation(self, staged: Generation, own: dict[bytes, bytes], index: int, hybrid_time: int) -> None:
         if self.births is not None:
             for split in staged.lineage.record.children:
-                if self.births.catch_up(self.group_id, split, index):
-                    self._write_batch()
+                must_split = self.births.catch_up(self.group_id, split, index)
+                # A message may open the child later in this turn, and it then reads its rebuild mark from the store.
+                self._write_batch()
+                if must_split:
                     self._split(copy(split))
         self._delete_generation()
         self._use_generation(staged, own)

@@ -16,6 +16,7 @@ from node.machine.transactions import BUCKET_MS
 from node.storage import keyspace
 from node.storage.in_memory import MemoryStore
 from node.storage.shared_prefixes import SharedPrefixes
+from replication.log.marks import mark_rebuilding, read_mark
 from replication.ports import Family
 from runtime.clock import ManualClock
 from runtime.hybrid_clock import HybridClock
@@ -167,3 +168,20 @@ def test_a_table_that_a_child_encrypts_is_encrypted_under_the_prefix_of_its_pare
     for partition, is_left in ((2, True), (1, False)):
         node.apply(partition, log_pb2.LogEntry(version=TRANSACTION_ENTRY_VERSION, drop_tables=[{"table_id": 1}]))
         assert (rows in node.store.areas) is is_left
+
+
+def test_a_child_that_opens_in_the_turn_of_its_parents_snapshot_finds_its_rebuild_mark():
+    source, behind = Node(shares=True), Node(shares=True)
+    split = log_pb2.Split(child=2, first_hash=KEYS[12][:16], parent_first_hash=bytes(16))
+    source.apply(1, log_pb2.LogEntry(version=SPLIT_ENTRY_VERSION, split=split))
+
+    def inherit_mark(_parent, split, _snapshot_index):
+        mark_rebuilding(behind.store, [split.child], 7)
+        return False
+
+    behind.catch_up = inherit_mark
+    installer = behind.states[1].begin_install()
+    for key, value in source.states[1].snapshot():
+        installer.put(key, value)
+    installer.commit(source.states[1].applied_index)
+    assert read_mark(behind.store, 2) == 7
