@@ -8,10 +8,16 @@ from __future__ import annotations
 
 import queue
 import threading
+import time
 from collections.abc import Callable
 from typing import Any, Protocol, TypeVar
 
 T = TypeVar("T")
+
+
+def yield_core() -> None:
+    """Pause a worker thread briefly, so that a request that waits for its core need not wait a whole time slice."""
+    time.sleep(1e-6)
 
 
 class Loop(Protocol):

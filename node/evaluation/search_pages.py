@@ -24,7 +24,7 @@ from wire import data_pb2
 PAGE_ENTRIES_MAX = 2048
 # These overstate the work several times. A search runs for much longer than a Query, so it gets shorter slices.
 _UNITS_PER_ENTRY: Final = 16
-_BYTES_PER_UNIT: Final = 64
+_BYTES_PER_UNIT: Final = 32
 
 
 class SearchReader:

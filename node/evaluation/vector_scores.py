@@ -14,9 +14,12 @@ import orjson
 from numpy.typing import NDArray
 
 from dynamo.values import AttributeValue
+from runtime.offload import yield_core
 
 _FLOAT: Final = np.dtype("<f4")
 _SCORE_MAX: Final = float(np.finfo(_FLOAT).max)
+# A block of this size fits in the CPU's cache, and allocating it causes no page faults under the interpreter lock.
+_BLOCK_BYTES: Final = 128 * 1024
 
 _Doubles = NDArray[np.float64]
 
@@ -26,12 +29,20 @@ def closest(function: str, target: bytes, vectors: Sequence[bytes], below: float
 
     The distance is the score, negated for DOT_PRODUCT so that lower is always better.
     """
-    # Single precision would overflow for large elements, and give NaN for [3e38, -3e38] · [2, 2].
-    query = np.frombuffer(target, _FLOAT).astype(np.float64).reshape(1, -1)
-    rows = np.frombuffer(b"".join(vectors), _FLOAT).astype(np.float64).reshape(len(vectors), query.size)
-    distances = _distances(function, rows, query).clip(-_SCORE_MAX, _SCORE_MAX)
+    query, count = _matrix([target]), _BLOCK_BYTES // len(target)
+    blocks = []
+    for at in range(0, len(vectors), count):
+        if at:
+            yield_core()
+        blocks.append(_distances(function, _matrix(vectors[at : at + count]), query))
+    distances = np.concatenate(blocks).clip(-_SCORE_MAX, _SCORE_MAX)
     positions = np.flatnonzero(distances < below)
     return sorted(zip(distances[positions].tolist(), positions.tolist(), strict=True))
+
+
+def _matrix(vectors: Sequence[bytes]) -> _Doubles:
+    # Single precision would overflow for large elements, and give NaN for [3e38, -3e38] · [2, 2].
+    return np.frombuffer(b"".join(vectors), _FLOAT).astype(np.float64).reshape(len(vectors), -1)
 
 
 def _distances(function: str, rows: _Doubles, query: _Doubles) -> _Doubles:
