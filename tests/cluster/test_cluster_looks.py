@@ -30,10 +30,15 @@ KEY = {"pk": {"S": "a"}}
 
 @pytest.mark.fast
 def test_status_as_json_shows_every_partition_and_replica(shared_cluster: LocalCluster) -> None:
+    def status_without_lag() -> dict | None:
+        shown = run_on(shared_cluster, "status", "--json")
+        assert shown.code == 0, shown.err
+        status = json.loads(shown.out)
+        return status if all(one["lag"] == 0 for part in status["partitions"] for one in part["replicas"]) else None
+
     shared_cluster.wait_spread()
-    shown = run_on(shared_cluster, "status", "--json")
-    assert shown.code == 0, shown.err
-    status = json.loads(shown.out)
+    # The routers may still be saving the capacity history of earlier tests.
+    status = wait_until(status_without_lag, timeout_s=20, what="no replica lags")
     assert status["healthy"] is True
     assert {node["id"]: (node["az"], node["up"]) for node in status["nodes"]} == {
         "n1": ("az-a", True),
@@ -51,7 +56,6 @@ def test_status_as_json_shows_every_partition_and_replica(shared_cluster: LocalC
         assert leading == [partition["leader"]]
         for replica in replicas.values():
             assert replica["last_index"] >= replica["commit_index"] >= replica["applied_index"] >= 1
-            assert replica["lag"] == 0
     led = [sum(part["leader"] == name for part in status["partitions"] if part["id"]) for name in ("n1", "n2", "n3")]
     assert led == [2, 2, 2]
 
