@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 import os
+from collections.abc import Callable
 from typing import Final
 
 from dynamo.expressions import Bindings, parse_projection, project
@@ -25,12 +26,18 @@ PAGE_ENTRIES_MAX = 2048
 # These overstate the work several times. A search runs for much longer than a Query, so it gets shorter slices.
 _UNITS_PER_ENTRY: Final = 16
 _BYTES_PER_UNIT: Final = 32
+# On a busy node, such slices would not finish a page in time. A slice may therefore also last for a share of the time
+# that it has waited, up to a limit.
+_WAIT_SHARE: Final = 0.25
+_SLICE_S_MAX: Final = 0.004
 
 
 class SearchReader:
     """Reads one page of a search. It is used in the same way as a RangeReader."""
 
-    def __init__(self, rows: Rows, operation: data_pb2.Operation) -> None:
+    def __init__(self, rows: Rows, operation: data_pb2.Operation, monotonic: Callable[[], float]) -> None:
+        self._monotonic = monotonic
+        self._paused_at_s = monotonic()
         self._rows = rows
         self._index_id = operation.table_id
         self._search = operation.range.search
@@ -48,7 +55,8 @@ class SearchReader:
         """Gather entries for about `units` of work, and return the units used. Raises TableGone."""
         if self._index_id in self._rows.dropped_tables:
             raise TableGone
-        taken = _UNITS_PER_ENTRY
+        taken, now_s = _UNITS_PER_ENTRY, self._monotonic()
+        until_s = now_s + min(_SLICE_S_MAX, _WAIT_SHARE * (now_s - self._paused_at_s))
         for key, value in self._rows.scan(self._start, self._end):
             self._entries.append(value)
             self._stored_bytes += len(value)
@@ -57,8 +65,8 @@ class SearchReader:
             if self._stored_bytes >= PAGE_BYTES_MAX or len(self._entries) >= PAGE_ENTRIES_MAX:
                 self._last_key = key[keyspace.ITEM_HEAD_BYTES :]
                 break
-            if taken >= units:
-                self._start = key[keyspace.PREFIX_BYTES :] + b"\x00"
+            if taken >= units and (now_s := self._monotonic()) >= until_s:
+                self._start, self._paused_at_s = key[keyspace.PREFIX_BYTES :] + b"\x00", now_s
                 return taken
         self.is_done, self.is_expensive = True, bool(self._entries)
         return taken

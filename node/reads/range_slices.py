@@ -7,6 +7,7 @@ Filters and items that are too expensive for one slice are evaluated in a thread
 Invariants: no callback does much more than CALLBACK_UNITS of work or takes much longer than CALLBACK_S. The number of
 reads is bounded; excess reads are rejected as OVERLOADED, and the router retries. A read holds no items before its
 first slice. Nothing is read for a router that has disconnected, is not consuming its responses or has timed out.
+On a busy node, a vector search may exceed the budget by a few milliseconds (node.evaluation.search_pages).
 """
 
 from __future__ import annotations
@@ -190,10 +191,9 @@ class RangeSlices:
                 read.session.respond(operation.id, data_pb2.OK, base.SerializeToString())
             return
         reader = read.reader
-        if reader is None and operation.range.HasField("search"):
-            reader = read.reader = SearchReader(read.rows, operation)
-        elif reader is None:
-            reader = read.reader = RangeReader(read.rows, read.operation, self._monotonic)
+        if reader is None:
+            reader_type = SearchReader if operation.range.HasField("search") else RangeReader
+            reader = read.reader = reader_type(read.rows, operation, self._monotonic)
         if read.error is not None:
             raise read.error
         if not reader.is_done:

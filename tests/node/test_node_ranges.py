@@ -464,15 +464,21 @@ class Slices:
         return results
 
 
-def test_a_search_is_read_in_slices_and_scored_only_in_the_thread() -> None:
+@pytest.mark.parametrize("other_work_s", [0.0, 0.2], ids=["idle node", "busy node"])
+def test_a_search_is_read_in_slices_and_scored_only_in_the_thread(other_work_s: float) -> None:
     slices, jobs, vector = Slices(0), [], bytes(4096)
     slices.slices = RangeSlices(slices._called, slices.clock.monotonic, lambda *job: jobs.append(job))
     for number in range(300):
         slices.shelf._put(keyspace.item_key(TABLE, key_of(number)), encode_entry(numbered(number), "e", vector))
     search = data_pb2.VectorSearch(attribute="e", distance="COSINE", vector=vector, top_k=2, below=math.inf)
     request = slices.submit(search=search, expressions={"projection": None, "names": None, "conditions": {}})
-    assert slices.run_all() > 10
+    turns = 0
+    while slices.callbacks:
+        turns, slices.callbacks = turns + 1, 0
+        slices.clock.advance(other_work_s)
+        slices.slices.run()
     assert not slices.answers()
+    assert other_work_s or turns > 10
     compute_at_once(*jobs.pop())
     slices.run_all()
     page = slices.answers()[request]

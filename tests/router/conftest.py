@@ -307,8 +307,8 @@ class StoreBench:
         return data_pb2.Result(status=data_pb2.OK)
 
     def _serve_range(self, operation: data_pb2.Operation) -> data_pb2.Result:
-        rows, is_search = self.partitions[operation.partition], operation.range.HasField("search")
-        reader = SearchReader(rows, operation) if is_search else RangeReader(rows, operation, ManualClock().monotonic)
+        reader_type = SearchReader if operation.range.HasField("search") else RangeReader
+        reader = reader_type(self.partitions[operation.partition], operation, ManualClock().monotonic)
         try:
             while not reader.is_done:
                 reader.step(1000)
