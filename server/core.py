@@ -24,6 +24,7 @@ from router.counts import Counts
 from router.operations.admission import Admission
 from router.operations.call import Call, ReadTogether, Services, WriteIds, WriteTogether
 from router.operations.registry import Operations
+from router.operations.search_limit import SearchLimit
 from router.operations.table_counts import TableCounts
 from router.regions.calls import RegionTransport
 from router.regions.link import Regions
@@ -152,7 +153,7 @@ def _services_maker(
             run_native=operations.run_native,
             write_together=together.write,
             read_together=together.read,
-            search_bytes_max=settings.vectors.search_bytes_max,
+            search_limit=SearchLimit(settings.vectors.search_bytes_max),
             has_kinesis=bool(settings.kinesis.endpoint),
             run_task=run_task,
             encrypts_all=settings.security.encryption == "all",

@@ -6,7 +6,7 @@ The HTTP and gRPC endpoints both implement `Call`. An operation must respond to 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import count
 from typing import Any, NamedTuple, Protocol
 
@@ -14,12 +14,12 @@ from access.callers import Caller
 from dynamo.errors import DynamoError
 from router.capacity.gate import Gate
 from router.counts import Subject
+from router.operations.search_limit import SearchLimit
 from router.routing.catalog_copy import CatalogCopy
 from router.routing.port import SubmitPort
 from router.transactions.outcome import TransactionOutcome
 from runtime.clock import Clock
 from topology.catalog.tables import TableInfo
-from topology.settings.vectors import VectorSettings
 from wire import data_pb2
 
 
@@ -155,7 +155,7 @@ class Services:
     # Run a transaction (router.transactions). They take the actions, a token (writes only) and an outcome callback.
     write_together: WriteTogether
     read_together: ReadTogether
-    search_bytes_max: int = VectorSettings().search_bytes_max
+    search_limit: SearchLimit = field(default_factory=SearchLimit)
     # Whether a Kinesis endpoint is configured.
     has_kinesis: bool = False
     # Starts a feature's task by name (services.jobs.task_runner). None if this process runs no tasks.

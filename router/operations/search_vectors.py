@@ -31,8 +31,6 @@ from topology.catalog.tables import TableInfo
 from wire import data_pb2
 
 _PARAMETERS: Final = ParameterNames(("ProjectionExpression", SEARCH_CONDITION), ())
-# Toward the size limit, each entry counts as at least this large, because small entries take time too.
-_ENTRY_BYTES_MIN: Final = 1024
 
 
 def search_vectors(services: Services, call: Call, request: dict[str, Any]) -> None:
@@ -90,6 +88,7 @@ class _SearchRun:
         self._table, self._index = table, index
         self._wants_capacity = request.get("ReturnConsumedCapacity") in CAPACITY_MODES
         self._range = search_range(search, index)
+        self._limit, self._range_id = services.search_limit, (index.index_id, self._range.start)
         self._search = data_pb2.VectorSearch(
             attribute=index.vector.attribute,
             distance=index.vector.distance,
@@ -102,9 +101,11 @@ class _SearchRun:
         # The distance and item JSON of the best matches so far, best first. Items beyond the response limit are empty.
         self._best: list[tuple[float, bytes]] = []
         self._entries_read = self._bytes_read = 0
-        self._deadline_s = services.clock.monotonic() + SEARCH_S_MAX
+        self._began_s = services.clock.monotonic()
 
     def begin(self) -> None:
+        if self._limit.was_exceeded(self._range_id, self._began_s):
+            raise self._limit.error(self._index.name)
         first = self._page_at(self._range.start)
         access = Access(self._table.table_id, self._index.index_id, first.partition, self._range.start, None)
         self.services.capacity.submit_page(first, access)
@@ -135,7 +136,7 @@ class _SearchRun:
         if result.status != data_pb2.OK:
             raise result_error(result)
         self._count(result, pending.ticket)
-        if self.services.clock.monotonic() > self._deadline_s:
+        if self.services.clock.monotonic() > self._began_s + SEARCH_S_MAX:
             raise service_unavailable(f"The search did not finish within Trizone's limit of {SEARCH_S_MAX} seconds")
         if result.item:
             self._merge(data_pb2.VectorMatches.FromString(result.item))
@@ -163,14 +164,10 @@ class _SearchRun:
     def _count(self, page: data_pb2.Result, ticket: Ticket | None) -> None:
         self._entries_read += page.scanned
         self._bytes_read += page.bytes_read
-        bytes_max = self.services.search_bytes_max
-        if max(self._bytes_read, self._entries_read * _ENTRY_BYTES_MIN) > bytes_max:
+        if self._limit.is_exceeded(self._entries_read, self._bytes_read):
             self._charge(ticket)
-            raise validation(
-                f"The search of index {self._index.name} exceeds Trizone's limit of {bytes_max} bytes or "
-                f"{bytes_max // _ENTRY_BYTES_MIN} vectors. Spread the vectors over more values of a HASH attribute, "
-                "project fewer attributes, or raise vectors.search_bytes_max in cluster.yaml"
-            )
+            self._limit.remember(self._range_id, self._began_s, self.services.clock.monotonic())
+            raise self._limit.error(self._index.name)
 
     def _charge(self, ticket: Ticket | None) -> float:
         """Charge for the entries examined, even if the search is then refused for its size. Returns the bytes."""

@@ -14,6 +14,7 @@ from dynamo.requests.vector_indexes import parse_vector_indexes
 from node.storage import keyspace
 from router.limits import CATALOG_READ_INTERVAL_MS_MAX, SEARCH_S_MAX
 from router.operations.index_messages import index_message
+from router.operations.search_limit import SearchLimit
 from router.routing.pending import Failure
 from wire import catalog_pb2
 
@@ -106,7 +107,7 @@ def test_a_search_starts_again_if_its_index_is_replaced(store_bench: Any) -> Non
 
 @pytest.mark.parametrize(("allowed", "more"), [(8, {}), (2, {"text": {"S": "x" * 4000}})], ids=["count", "bytes"])
 def test_a_search_stops_reading_at_its_size_limit(store_bench: Any, allowed: int, more: dict[str, Any]) -> None:
-    bench = type(store_bench)(search_bytes_max=8192)
+    bench = type(store_bench)(search_limit=SearchLimit(8192))
     add_table(bench)
     for number in range(allowed):
         store(bench, number, **more)
@@ -121,6 +122,21 @@ def test_a_search_stops_reading_at_its_size_limit(store_bench: Any, allowed: int
     bench.served.clear()
     assert bench.call("SearchVectors", SEARCH).error == (code, message)
     assert len(bench.served) == 1
+
+
+def test_a_range_that_was_too_large_is_refused_without_reading_for_a_while(store_bench: Any) -> None:
+    bench, request = type(store_bench)(search_limit=SearchLimit(1024)), SEARCH | where("tenant = :v")
+    add_table(bench, hashed="tenant")
+    for number in range(2):
+        store(bench, number, tenant=RED)
+    first = bench.dispatch("SearchVectors", request)
+    bench.pass_ms(100)
+    bench.run()
+    assert bench.dispatch("SearchVectors", request).error == first.error
+    assert found(bench.call("SearchVectors", SEARCH | where("tenant = :v", {"S": "blue"}))) == []
+    bench.clear()
+    bench.pass_ms(1001)
+    assert found(bench.call("SearchVectors", request)) == []
 
 
 def test_large_entries_are_counted_but_not_all_returned(store_bench: Any) -> None:
