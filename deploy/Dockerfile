@@ -35,7 +35,7 @@ Use \`make up-compose\`, which downloads the wheels first."; \
 # `compile` exits with status 3 if there is no compiler. botocore keeps all its service models, because functions
 # may call any service. The .pth file puts Trizone's modules and extensions on the import path, so that containers can
 # run `python -m node` (see trizone_server/path.py). This is safe because the image contains no other project whose
-# module names could conflict. amazon.ion pulls in numpy for a JSON encoder that Trizone does not use.
+# module names could conflict. amazon.ion pulls in jsonconversion for a JSON encoder that Trizone does not use.
 COPY . .
 RUN set -eu; \
     /opt/build/bin/python -m trizone_server compile || [ $? = 3 ]; \
@@ -45,7 +45,7 @@ RUN set -eu; \
     packages="$(/opt/trizone/bin/python -c 'import sysconfig; print(sysconfig.get_path("purelib"))')"; \
     printf 'trizone_server\nimport runtime.compiled; runtime.compiled.activate()\n' \
         > "$packages/trizone-modules.pth"; \
-    $pip uninstall --quiet --yes jsonconversion numpy setuptools pip
+    $pip uninstall --quiet --yes jsonconversion setuptools pip
 
 # The user, home directory, port and entry point are those of amazon/dynamodb-local, whose users rely on them.
 FROM ${BASE} AS single

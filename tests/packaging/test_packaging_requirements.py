@@ -28,7 +28,7 @@ IMPORT_EVERYTHING = """
 import importlib, pkgutil, sys
 for package in ("cli", "node", "server", "services"):
     for module in pkgutil.walk_packages(importlib.import_module(package).__path__, package + "."):
-        if not module.name.endswith((".ion_items", ".ion_values", ".__main__")):
+        if not module.name.endswith((".ion_items", ".ion_values", ".vector_scores", ".__main__")):
             importlib.import_module(module.name)
 print(*sys.modules)
 import services.imports.ion_items
@@ -94,9 +94,15 @@ def test_the_service_models_are_those_of_the_locked_botocore() -> None:
 
 @pytest.mark.integration
 @pytest.mark.slow
-def test_only_reading_ion_loads_its_library_and_nothing_loads_numpy() -> None:
+def test_only_reading_ion_loads_its_library_and_only_scoring_loads_numpy() -> None:
     printed = subprocess.check_output([sys.executable, "-c", IMPORT_EVERYTHING], text=True)
     before, after = (set(line.split()) for line in printed.splitlines())
     assert {"cli.transfer.inputs", "services.imports.files", "services.exports.job", "node.process.startup"} <= before
     assert "amazon.ion" in after - before
     assert "numpy" not in after
+
+
+@pytest.mark.unit
+def test_the_image_keeps_every_requirement() -> None:
+    (line,) = [line for line in (ROOT / "deploy" / "Dockerfile").read_text().splitlines() if " uninstall " in line]
+    assert [one.name for one in SERVER if one.name in line.split()] == []
