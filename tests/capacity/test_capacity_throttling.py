@@ -494,7 +494,8 @@ def test_searches_share_a_limit_across_routers_even_if_they_are_too_large(make_t
     table.transact(embedded("a", "hot"), embedded("b", "hot"))
     wait_for("ValidationException", table.search, tenant)
     table.throttle()
-    assert [outcome(table.search, tenant) for _ in range(2)] == ["ValidationException", THROTTLED]
+    # While the router remembers a refusal, a search reads nothing and is not charged.
+    wait_for(THROTTLED, table.search, tenant)
     (reason,) = refusal(table.search, tenant, router=1)["throttlingReasons"]
     assert reason == {"reason": "IndexReadKeyRangeThroughputExceeded", "resource": f"{table.arn}/index/near"}
     assert table.metric("ThrottledRequests", Operation="SearchVectors") >= 1
