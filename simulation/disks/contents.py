@@ -37,4 +37,7 @@ class DiskContents:
     def condition(self, group_id: int) -> LogCondition:
         if read_mark(self.store, group_id) is None:
             return LogCondition.INTACT
-        return LogCondition.TAIL_LOST if has_lost_tail_mark(self.store, group_id) else LogCondition.DISK_LOST
+        # A node that has rejoined a group counts as having a log only once it reaches the end of its deleted one.
+        has_log = group_id not in self.logs or self.logs[group_id].covers_previous_replica
+        is_cut = has_log and has_lost_tail_mark(self.store, group_id)
+        return LogCondition.TAIL_LOST if is_cut else LogCondition.DISK_LOST

@@ -37,7 +37,10 @@ def choose_faulty_minority(cluster: Cluster, rng: random.Random) -> list[Machine
     by_zone = [[machine for machine in machines if machine.az == az] for az in rng.sample(zones, len(zones))]
     for minority in (*by_zone, *([machine] for machine in rng.sample(machines, len(machines))), []):
         healed = disks.keys() - {machine.node_id for machine in minority}
-        if all(_has_majority(disks, healed, group_id, voters) for group_id, voters in _voters(cluster, disks)):
+        if all(
+            _has_majority(disks, healed - _awaiting_catalog(cluster, disks, group_id), group_id, voters)
+            for group_id, voters in _voters(cluster, disks)
+        ):
             return minority
     return None
 
@@ -54,6 +57,19 @@ def _voters(cluster: Cluster, disks: Disks) -> Iterator[tuple[int, tuple[str, ..
             yield group_id, membership.voters
             # A learner may still be promoted, because its leader was in contact with it a moment ago.
             yield group_id, membership.members
+
+
+def _awaiting_catalog(cluster: Cluster, disks: Disks, child: int) -> set[str]:
+    """Return the nodes that were removed from the group's parent before they applied its split.
+
+    They open the child only after the catalog has recorded that move (docs/decisions/0012). A faulty node can prevent
+    this, by leading the catalog while the parent's leader cannot reach it.
+    """
+    parent, commits = cluster.checks.ranges.children.get(child), cluster.checks.majorities.newest
+    if parent is None or parent not in commits:
+        return set()
+    before_split = {node_id for node_id, disk in disks.items() if parent in disk.logs and child not in disk.logs}
+    return before_split - set(commits[parent].voters)
 
 
 def _has_majority(disks: Disks, healed: set[str], group_id: int, voters: tuple[str, ...]) -> bool:

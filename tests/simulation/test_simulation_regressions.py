@@ -19,15 +19,20 @@ from dynamo.keys import KeyAttribute, KeySchema
 from dynamo.records import record_json
 from node.storage.in_memory import MemoryStore
 from replication.group import ReplicationSettings
-from replication.log.group_records import put_known_membership
-from replication.log.marks import mark_rebuilding
+from replication.log.group_records import put_known_membership, put_membership, retire
+from replication.log.journal import put_base
+from replication.log.marks import mark_lost_tail, mark_rebuilding
 from replication.membership import first_membership
 from replication.messages import Kind, Message
+from replication.raft.log_survey import LogCondition
+from runtime.secret_files import MemorySecretFile
 from services.backups.shipping import reachable_time
 from services.backups.upkeep import TOMBSTONE_MS
+from simulation.disks.contents import DiskContents
 from simulation.disks.recoverable import has_voter_before_split
 from simulation.faults import Faults
 from simulation.knobs import Encryption, Load, NodeChange
+from simulation.liveness.majority import _awaiting_catalog
 from simulation.liveness.rows import rows
 from simulation.loop import run_on
 from simulation.table import ring_over
@@ -456,6 +461,26 @@ def test_a_child_waits_for_the_catalog_only_if_a_voter_has_an_ancestor_instead(g
     groups = {"n1": (1, 2, 3), "n3": groups_on_n3, "n4": (1,)}
     disks = {name: SimpleNamespace(logs=dict.fromkeys(held, log), store=MemoryStore()) for name, held in groups.items()}
     assert has_voter_before_split(disks, 3, parents={2: 1, 3: 2}) == waits
+
+
+def test_a_childs_healed_majority_excludes_only_voters_that_left_the_parent_before_the_split() -> None:
+    groups = {"still in the parent": (1,), "removed": (1,), "has the child": (1, 2), "has neither": ()}
+    majorities = SimpleNamespace(newest={1: SimpleNamespace(voters=("still in the parent",))})
+    cluster = SimpleNamespace(checks=SimpleNamespace(ranges=SimpleNamespace(children={2: 1}), majorities=majorities))
+    disks = {name: SimpleNamespace(logs=held) for name, held in groups.items()}
+    assert [_awaiting_catalog(cluster, disks, group_id) for group_id in (1, 2)] == [set(), {"removed"}]
+
+
+@pytest.mark.parametrize(("end", "condition"), [(25, LogCondition.DISK_LOST), (26, LogCondition.TAIL_LOST)])
+def test_a_cut_log_counts_only_if_it_reaches_the_end_of_the_nodes_deleted_replica(end, condition) -> None:
+    store = MemoryStore()
+    retire(store, 1, floor=(1, 26))
+    put_membership(store, 1, first_membership(("n1", "n2", "n3")))
+    put_base(store, 1, end, 1)
+    mark_lost_tail(store, [1], [1], nonce=7)
+    store.write_batch()
+    machine = SimpleNamespace(keys_file=MemorySecretFile(), root_key_file=MemorySecretFile())
+    assert DiskContents(machine, store).condition(1) is condition
 
 
 def test_a_cluster_is_not_at_rest_while_a_follower_has_a_partial_snapshot(start_cluster: StartCluster) -> None:
