@@ -25,8 +25,8 @@ from local.base.processes import ProcessTable, send, wait_for_all
 from local.control.access import control_address
 from local.control.listening import control_process, listen, watch
 from local.data_dir.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
-from local.settings.ports import free_ports, is_free
-from local.settings.region_layout import REGIONS_MAX
+from local.settings.ports import PortClaims, free_ports, is_free
+from local.settings.region_layout import REGIONS_MAX, ports_of
 from local.settings.resolve import Resolved, with_ports
 from local.start.one_cluster import in_region
 from local.start.options import FREE_PORT, StartOptions
@@ -55,7 +55,13 @@ def serve(launch: Launch, link: Path, say: Echo) -> None:
     settings = like_dynamodb_local(read_settings(launch.options.config or SHIPPED_CONFIG), shared_db=launch.shared_db)
     first = settings.routers[0]
     first = first.model_copy(update={"http_port": launch.options.http_port or first.http_port})
-    with _start(launch, settings, link.with_name(f"{link.name}.yaml"), say) as cluster, ExitStack() as stack:
+    with ExitStack() as stack:
+        with PortClaims() as public:
+            # Nothing listens on these ports yet, so the cluster could otherwise choose them for itself.
+            router_count = len(settings.routers) * len((launch.options.regions or "").split(","))
+            for port in filter(None, (launch.control_port, *range(first.http_port, first.http_port + router_count))):
+                public.claim(port)
+            cluster = stack.enter_context(_start(launch, settings, link.with_name(f"{link.name}.yaml"), say))
         link.unlink(missing_ok=True)
         link.symlink_to(cluster.folder.path)
         # Open the control port first, so that it is ready for clients that wait only for the routers' ports.
@@ -87,8 +93,9 @@ def _start(launch: Launch, settings: ClusterSettings, config: Path, say: Echo) -
     options = replace(with_file_values(launch.options, settings), config=config, http_port=FREE_PORT)
     if options.dax or settings.dax.nodes:
         # Write the HTTP port to the file, because overriding it would make the cache nodes' ports random too.
-        router = settings.routers[0]
-        port = free_ports(config, router.bind_host, REGIONS_MAX * len(settings.routers), (), lambda _port: True)
+        router, router_count = settings.routers[0], REGIONS_MAX * len(settings.routers)
+        with PortClaims() as claims:
+            port = free_ports(config, router.bind_host, router_count, ports_of([settings]), claims.claim)
         settings, options = with_ports(settings, {f"{router.id}.http_port": port}), replace(options, http_port=port)
     if launch.db_path is None:
         _write(config, settings)

@@ -140,7 +140,8 @@ def resolve(
     if previous is not None:
         _check_compatible(previous.settings, wanted, folder)
     asked = list(_requested_ports(wanted))
-    chooser = _PortChooser(is_free, spare_ports, {use.asked for use, _ in asked} | link_ports(wanted))
+    remembered = {use.given for use in previous.ports.values()} if previous is not None else set()
+    chooser = _PortChooser(is_free, spare_ports, {use.asked for use, _ in asked} | link_ports(wanted) | remembered)
     ports: dict[str, PortUse] = {}
     hosts = _hosts(wanted)
     # Keyed by the advertised host, because members in containers all listen on 0.0.0.0.

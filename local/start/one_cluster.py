@@ -53,13 +53,15 @@ def resolve_here(
     commands: Commands,
     *,
     taken: Collection[int] = (),
+    avoided: Collection[int] = (),
     keeps_ports: bool = False,
     secure: bool | None = None,
     claim: Callable[[int], bool] = lambda _port: True,
 ) -> Resolved:
     """Resolve the settings against this machine's ports and cores, and create and check the security files.
 
-    `taken` are the ports of other clusters, which may not be listening yet. `secure` is `--secure` or `--no-secure`.
+    `taken` are the ports of other clusters, which may not be listening yet. `avoided` are ports to choose only if no
+    other is free. `secure` is `--secure` or `--no-secure`.
     `claim` reserves a port against other clusters that are starting (local.settings.ports.PortClaims).
     """
     previous, members = folder.previous(), folder.members()
@@ -81,7 +83,7 @@ def resolve_here(
         http_port=http_port,
         running=running,
         is_free=lambda host, port: port in retired or (port not in taken and is_free(host, port) and claim(port)),
-        spare_ports=spare_ports(folder.path),
+        spare_ports=sorted(spare_ports(folder.path), key=lambda port: port in avoided),
         cores=usable_cores(),
         commands=commands,
         keeps_ports=keeps_ports,

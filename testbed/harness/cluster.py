@@ -126,9 +126,11 @@ class LocalCluster:
         """Write the settings that the processes will read, with free ports that no other open cluster has reserved."""
         taken = self._ports_of_others()
         self._folder.create()
-        previous = self._folder.previous()
-        first = previous.settings.routers[0].http_port if previous else free_http_port(self.data, self._routers, taken)
         wanted = read_settings(self._config)
+        if previous := self._folder.previous():
+            first = previous.settings.routers[0].http_port
+        else:
+            first = free_http_port(self.data, self._routers, taken | ports_of([wanted]))
         if self._secure:
             is_new = not self.access_file.exists()
             prepare_files(wanted, creates=True)

@@ -78,13 +78,18 @@ def wait_for_items(client: Any, count: int) -> None:
 
 
 @pytest.mark.fast
-def test_a_region_does_not_choose_the_http_port_of_the_next_one(tmp_path: Path) -> None:
+@pytest.mark.parametrize("is_added_later", [False, True])
+def test_a_region_does_not_choose_the_http_port_of_the_next_one(tmp_path: Path, is_added_later: bool) -> None:
     roots = (ClusterFolder(tmp_path / str(number)) for number in range(100))
     # The first port that the first region would choose for itself follows its HTTP port.
     firsts = ((root, spare_ports(root.region(EAST).path)[0] - 1) for root in roots)
     root, port = next((root, port) for root, port in firsts if is_free(HOST, port) and is_free(HOST, port + 1))
     wanted = dict.fromkeys((EAST, WEST), load_settings("", "cluster.yaml"))
     with PortClaims() as claims:
+        if is_added_later:
+            (east,) = resolve_regions(root, {EAST: wanted[EAST]}, port, root.commands, None, claims).values()
+            root.region(EAST).create()
+            root.region(EAST).remember(east)
         resolved = resolve_regions(root, wanted, port, root.commands, None, claims)
     assert [one.settings.routers[0].http_port for one in resolved.values()] == [port, port + 1]
 

@@ -22,9 +22,9 @@ from deploy.single.serving import READY_LINE
 from local.base.processes import module_command
 from local.control.access import control_address
 from local.data_dir.folder import ClusterFolder
-from local.settings.ports import PortClaims, free_ports
+from local.settings.ports import RANGE_VARIABLE, PortClaims, free_ports
 from testbed.harness.clients import client_of
-from testbed.harness.settings import HOST
+from testbed.harness.settings import HOST, free_http_port
 from testbed.harness.waiting import wait_until
 
 TABLE = {
@@ -138,3 +138,14 @@ def test_a_db_path_that_does_not_exist_is_not_created(tmp_path: Path) -> None:
         output, _ = process.communicate(timeout=60)
     assert (process.returncode, output.splitlines()[0]) == (2, f"error: -dbPath: {tmp_path}/typo is not a directory")
     assert not (tmp_path / "typo").exists()
+
+
+@pytest.mark.integration
+@pytest.mark.slow
+@pytest.mark.parametrize("flag", ["-port", "--control-port"])
+def test_a_public_port_is_never_chosen_as_a_private_one(tmp_path: Path, monkeypatch, flag: str) -> None:
+    public = free_http_port(tmp_path, 1)
+    monkeypatch.setenv(RANGE_VARIABLE, f"{public}-{public}")
+    with entry_point(tmp_path, flag, str(public)) as process:
+        output, _ = process.communicate(timeout=60)
+    assert f"cannot find 1 consecutive free ports between {public} and {public}" in output

@@ -1,10 +1,14 @@
-"""The test harness reads the logs of processes that are running or were killed."""
+"""The test harness chooses ports, and reads the logs of processes that are running or were killed."""
 
 from __future__ import annotations
 
+from contextlib import closing
+
 import pytest
 
+from local.security.certificates import ensure_link_authority
 from testbed.harness.cluster import LocalCluster
+from testbed.harness.settings import HOST, free_http_port
 
 pytestmark = pytest.mark.unit
 
@@ -27,3 +31,11 @@ def test_incomplete_lines_are_skipped(tmp_path, cut):
 def test_a_line_that_is_no_event_is_an_error(tmp_path):
     with pytest.raises(ValueError, match="Traceback"):
         events_in(tmp_path, b'{"event":"a"}\nTraceback (most recent call last):\n')
+
+
+def test_the_router_does_not_get_the_port_of_a_private_link(tmp_path):
+    first_choice = free_http_port(tmp_path / "data", 1)
+    authority = ensure_link_authority(tmp_path, "lab")
+    link = {"name": "lab", "host": HOST, "http_port": first_choice, "client_ca_file": str(authority)}
+    with closing(LocalCluster(tmp_path, overrides={"private_links": [link]}, secure=True)) as cluster:
+        assert cluster.resolve().routers[0].http_port != first_choice

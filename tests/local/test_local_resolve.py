@@ -132,6 +132,13 @@ def test_a_chosen_port_is_never_one_the_file_asks_for() -> None:
     assert ports(run(settings, busy=[7101]))["n1.port"] == FIRST + 1
 
 
+@pytest.mark.parametrize("name", ["n1.metrics_port", "n3.metrics_port", "r1.grpc_port"])
+def test_a_busy_port_is_not_replaced_by_a_remembered_one(name: str) -> None:
+    first = run(http_port=9000)
+    again = run(previous=first, busy=[ports(first)[name]])
+    assert ports(again) == ports(first) | {name: FIRST + 10}
+
+
 def test_choosing_goes_round_when_the_end_is_reached() -> None:
     assert ports(run(busy=[7101, END - 1], spare_ports=[END - 1, FIRST]))["n1.port"] == FIRST
 

@@ -19,7 +19,10 @@ from local.data_dir.folder import ClusterFolder, read_settings
 from local.security.certificates import Issuing, ensure_certificates
 from local.security.credentials import credentials_of
 from local.security.preparation import require_stopped
+from local.settings.ports import PortClaims
 from local.start.one_cluster import resolve_here, warn_of_risks
+from local.start.options import FREE_PORT, StartOptions
+from local.start.plans import plan_for, record_plan
 from testbed.harness.settings import free_http_port
 from topology.settings.cluster import ClusterSettings
 
@@ -136,6 +139,17 @@ def test_a_private_link_needs_security_its_files_and_a_free_port(tmp_path: Path)
         prepare(tmp_path, LINK % (port, "missing.pem"), secure=True)
     (link,) = prepare(tmp_path, LINK % (port, LINK_AUTHORITY), secure=True).private_links
     assert link.client_ca_file == str(tmp_path / LINK_AUTHORITY)
+
+
+def test_a_free_http_port_is_never_that_of_a_private_link(tmp_path: Path) -> None:
+    folder, config = ClusterFolder(tmp_path / "data"), tmp_path / "cluster.yaml"
+    folder.create()
+    first_choice = free_http_port(folder.path, 1)
+    config.write_text(LINK % (first_choice, LINK_AUTHORITY))
+    options = StartOptions(config=config, http_port=FREE_PORT, secure=True)
+    with PortClaims() as claims:
+        (settings,) = record_plan(folder, plan_for(folder, options), options, claims).values()
+    assert settings.routers[0].http_port != settings.private_links[0].http_port == first_choice
 
 
 def test_commands_sign_as_root_or_else_with_the_variables(tmp_path: Path) -> None:
