@@ -71,8 +71,10 @@ class SearchReader:
         self.is_done, self.is_expensive = True, bool(self._entries)
         return taken
 
-    def evaluate(self, _until_s: float = math.inf) -> None:
-        """Find the best matches among the gathered entries. It does not use the store, and runs in a thread."""
+    def evaluate(self, until_s: float = math.inf) -> None:
+        """Find the best matches among the gathered entries, in a thread. Raises TimeoutError after `until_s`."""
+        if self._monotonic() > until_s:
+            raise TimeoutError
         # Otherwise, importing NumPy starts a thread for each core.
         os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
         from node.evaluation.vector_scores import closest, unpacked

@@ -209,7 +209,7 @@ def _units(before: _Entry | None, after: _Entry | None) -> int:
         before.size if before is not None else None,
         after.size if after is not None else None,
         same_key=before is not None and after is not None and before.key == after.key,
-        changed=before is None or after is None or before.projected != after.projected,
+        changed=before is None or after is None or _differ(before, after),
     )
 
 

@@ -486,6 +486,18 @@ def test_a_search_is_read_in_slices_and_scored_only_in_the_thread(other_work_s: 
     assert list(map(decode_item, data_pb2.VectorMatches.FromString(page.item).items)) == [numbered(0), numbered(1)]
 
 
+def test_a_search_that_expired_while_it_waited_for_the_thread_is_not_scored() -> None:
+    slices, jobs, vector = Slices(0), [], bytes(4)
+    slices.slices = RangeSlices(slices._called, slices.clock.monotonic, lambda *job: jobs.append(job))
+    slices.shelf._put(keyspace.item_key(TABLE, key_of(0)), encode_entry(numbered(0), "e", vector))
+    search = data_pb2.VectorSearch(attribute="e", distance="COSINE", vector=vector, top_k=1, below=math.inf)
+    slices.submit(search=search, expressions={"projection": None, "names": None, "conditions": {}})
+    ((score, _),) = jobs
+    slices.clock.advance(60)
+    with pytest.raises(TimeoutError):
+        score()
+
+
 def test_a_small_read_completes_at_once() -> None:
     slices = Slices(50)
     number = slices.submit()
