@@ -90,6 +90,8 @@ class Checks:
         self._last_committed: dict[int, int] = {}
         # Group -> the memberships that a replica reported as committed, ordered by log index.
         self._memberships: dict[int, list[Membership]] = {}
+        # Group -> the index at which the winner of its latest recovery started a new log.
+        self._recovered_at: dict[int, int] = {}
         # (group, applied index) -> hybrid time and checksum of the state.
         self._states: dict[tuple[int, int], tuple[int, int]] = {}
         # Keyed by (node, group).
@@ -159,10 +161,19 @@ class Checks:
             group = process.host.group(fields["partition"])
             if not self.majorities.recovered(process.node_id, group, may_lose=self.may_have_lost):
                 self.situations.add(ENTRIES_LOST)
+            self._note_recovery(group.group_id, group.journal.first_index)
         if event in _REOPENING_EVENTS:
             self._to_reopen.add(process.node_id)
         for listener in self.on_event:
             listener(process, event, fields)
+
+    def _note_recovery(self, group_id: int, index: int) -> None:
+        """Forget the group's previous recovery if it committed nothing. Its winner may have lost the only copy."""
+        previous = self._recovered_at.get(group_id)
+        self._recovered_at[group_id] = index
+        if previous is not None and (group_id, previous + 1) not in self._committed:
+            self._memberships[group_id] = [one for one in self._memberships.get(group_id, ()) if one.index != previous]
+            self._states.pop((group_id, previous), None)
 
     def forget_since(self, moment: float) -> None:
         """Allow for the loss of everything stored since `moment`. Groups may then reuse terms and indexes."""

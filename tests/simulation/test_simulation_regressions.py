@@ -7,6 +7,7 @@ purpose, and asserts that it occurred.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from contextlib import nullcontext
 from itertools import combinations, count, permutations
 from types import SimpleNamespace
 from typing import Any
@@ -28,6 +29,7 @@ from replication.raft.log_survey import LogCondition
 from runtime.secret_files import MemorySecretFile
 from services.backups.shipping import reachable_time
 from services.backups.upkeep import TOMBSTONE_MS
+from simulation.checks import Checks
 from simulation.disks.contents import DiskContents
 from simulation.disks.recoverable import has_voter_before_split
 from simulation.faults import Faults
@@ -40,6 +42,7 @@ from simulation.transactions import OPEN_S_MAX, _can_commit
 from simulation.workloads.backups import Backups
 from simulation.workloads.base import key_schema, table_shape
 from simulation.workloads.transactions import Transactions
+from simulation.world import Violation, World
 from topology.base.job_kinds import BACKUP, RECOVERY, TAKE_BACKUP, UPKEEP
 from topology.base.ring import HASH_BYTES
 from topology.catalog.tables import JOBS_TABLE
@@ -481,6 +484,23 @@ def test_a_cut_log_counts_only_if_it_reaches_the_end_of_the_nodes_deleted_replic
     store.write_batch()
     machine = SimpleNamespace(keys_file=MemorySecretFile(), root_key_file=MemorySecretFile())
     assert DiskContents(machine, store).condition(1) is condition
+
+
+@pytest.mark.parametrize("has_committed", [False, True])
+def test_a_recovery_may_reuse_the_indexes_only_of_one_that_committed_nothing(has_committed: bool) -> None:
+    checks = Checks(World(1))
+
+    def recover(index: int, commit_index: int) -> None:
+        checks._note_recovery(1, index)
+        membership = first_membership(("n1", "n2", "n3")).at(index)
+        replica = SimpleNamespace(membership=membership, commit_index=commit_index, is_leader=False)
+        checks._check_members("the winner", 1, replica)
+
+    recover(1006, commit_index=1006)
+    if has_committed:
+        checks._committed[1, 1007] = (1026, 0)
+    with pytest.raises(Violation, match="rather than") if has_committed else nullcontext():
+        recover(1005, commit_index=1006)
 
 
 def test_a_cluster_is_not_at_rest_while_a_follower_has_a_partial_snapshot(start_cluster: StartCluster) -> None:
