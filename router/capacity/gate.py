@@ -116,7 +116,9 @@ class Gate:
             pending.ticket = None
             self._submit(pending)
             return
-        account, units = accounts.reads.get(access.resource_id), 0.5 if pending.is_eventual else 1.0
+        # A read of a global index is charged as eventually consistent, even if it has to go to the leader.
+        is_eventual = pending.is_eventual or access.resource_id != access.table_id
+        account, units = accounts.reads.get(access.resource_id), 0.5 if is_eventual else 1.0
         ticket = pending.ticket = Ticket(accounts.table, account, (), access.partition, access.key, units)
         ticket.claim(partial(self._decided, pending, ticket, access))
 

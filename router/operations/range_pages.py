@@ -78,7 +78,7 @@ class RangePlan:
 
     @property
     def kind(self) -> int:
-        return data_pb2.RANGE_STRONG if self.is_consistent else data_pb2.RANGE_EVENTUAL
+        return data_pb2.RANGE_STRONG if self.is_consistent else eventual_read_kind(self.table, self.index)
 
     def range_read(self, part: RangeSlice, limit: int, bytes_max: int) -> data_pb2.RangeRead:
         """Build the RangeRead for one partition's slice of the key range. A `limit` of 0 means no limit."""
@@ -130,6 +130,11 @@ class RangePlan:
             consistent=self.is_consistent,
         )
         return orjson.dumps(consumed.as_json(mode, self.request["TableName"]))
+
+
+def eventual_read_kind(table: TableInfo, index: IndexDefinition | None) -> int:
+    """Return the kind of range read for an eventually consistent request, which may be stale but not incomplete."""
+    return data_pb2.RANGE_STRONG if index is not None and table.was_just_replaced(index) else data_pb2.RANGE_EVENTUAL
 
 
 def find_index(call: Call, table: TableInfo, request: dict[str, Any]) -> IndexDefinition | None:

@@ -24,6 +24,7 @@ from router.operations.call import Call, Services
 from router.operations.items import failure_error, result_error
 from router.operations.metering import CAPACITY_MODES
 from router.operations.parameters import ParameterNames, canonical_values
+from router.operations.range_pages import eventual_read_kind
 from router.operations.tables import denied, find_active
 from router.routing.partition_map import RangeSlice
 from router.routing.pending import Failure
@@ -54,8 +55,8 @@ def search_vectors(services: Services, call: Call, request: dict[str, Any]) -> N
 class _PagePending(Metered):
     __slots__ = ("part", "run")
 
-    def __init__(self, run: _SearchRun, index_id: int, part: RangeSlice) -> None:
-        super().__init__(data_pb2.RANGE_EVENTUAL, part.partition, index_id)
+    def __init__(self, run: _SearchRun, kind: int, index_id: int, part: RangeSlice) -> None:
+        super().__init__(kind, part.partition, index_id)
         # Changes to an index reach the partition's leader first, and its followers one commit later.
         self.prefers_leader = True
         self.run = run
@@ -120,7 +121,7 @@ class _SearchRun:
         partition_map = self.services.copy.partition_map
         assert partition_map is not None, "a table and the map come from the same catalog"
         part = partition_map.slices(start, self._range.end)[0]
-        pending = _PagePending(self, self._index.index_id, part)
+        pending = _PagePending(self, eventual_read_kind(self._table, self._index), self._index.index_id, part)
         pending.range = data_pb2.RangeRead(start=part.start, end=part.end, search=self._search)
         pending.expressions = self._expressions
         return pending

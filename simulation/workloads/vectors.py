@@ -111,9 +111,9 @@ class Vectors(Indexes):
         super().__init__(*arguments)
         self.searches = 0
         self.fixed = [key_of(f"f{number}") | _draw_attributes(self.rng) for number in range(10)]
-        # The indexes that have served a search, and the ids of those whose fixed items have reached every replica.
+        # The indexes that have served a search, and those whose fixed items have reached every replica.
         self._searchable = set(_INITIAL)
-        self._settled: set[int] = set()
+        self._settled: set[str] = set()
 
     async def make_table(self, name: str, keys: tuple[str, ...], **more: Any) -> None:
         more["AttributeDefinitions"] += string_attributes(*_CHOICES)
@@ -139,8 +139,8 @@ class Vectors(Indexes):
     async def search(self, worker: int, search: Search, scanned: list[Item] | None = None) -> bool:
         """Send and check a search, and return whether it succeeded. `scanned` has all items of a quiescent table."""
         name, request = search.name, {"TableName": self.table, **search.members()}
-        was_searchable, index_id = name in self._searchable, self.index_id(name)
-        was_settled = was_searchable and self._is_settled(index_id)
+        was_searchable = name in self._searchable
+        required = self.fixed if was_searchable and self._is_settled(name) else []
         response = await self.send(worker, "SearchVectors", request)
         if not response.is_ok:
             must_exist = was_searchable and name in (*_INITIAL, *self._added_names)
@@ -149,8 +149,6 @@ class Vectors(Indexes):
             return False
         self.searches += 1
         self._searchable.add(name)
-        # Encryption replaces an index with a copy, which a lagging follower may not have filled yet.
-        required = self.fixed if was_settled and self.index_id(name) == index_id else []
         results, possible = response.body["SearchResults"], list(self.fixed)
         for item in (one["Item"] for one in results if "v" in one["Item"]):
             self._record_read(self._call(item["k"]["S"], Action.READ), value_in(item), is_strong=False)
@@ -163,9 +161,9 @@ class Vectors(Indexes):
         table = self._newest_table()
         return next((index.index_id for index in (table.indexes if table else ()) if index.name == name), 0)
 
-    def _is_settled(self, index_id: int) -> bool:
+    def _is_settled(self, name: str) -> bool:
         """Whether every replica has synced the entries of the fixed items, which have no attribute "v"."""
-        if index_id and index_id not in self._settled:
+        if name not in self._settled and (index_id := self.index_id(name)):
             held: dict[int, set[bytes]] = {}
             for machine in self.context.machines.values():
                 disk = DiskContents(machine, machine.store.crash())
@@ -174,8 +172,8 @@ class Vectors(Indexes):
                     keys = {key for key, value in rows if b'"v":' not in value}
                     held[group_id] = held.get(group_id, keys) & keys
             if len(set().union(*held.values())) == len(self.fixed):
-                self._settled.add(index_id)
-        return index_id in self._settled
+                self._settled.add(name)
+        return name in self._settled
 
     async def finish(self) -> None:
         """Compare searches of every index with a scan of the table."""

@@ -15,6 +15,8 @@ from simulation.knobs import Encryption, Fault, Load
 from simulation.moves import Operator
 from simulation.scaled_limits import seed_limits
 from simulation.splits.splitter import Splitter
+from simulation.workloads.indexes import BY_VALUE
+from simulation.workloads.registers import key_of
 from simulation.workloads.vectors import Search, Vectors
 from simulation.world import Violation
 from wire import catalog_pb2, data_pb2
@@ -23,6 +25,15 @@ pytestmark = pytest.mark.simulation
 
 EVERYTHING = Search("nearest", [{"N": "1"}] * 4, 100, {})
 PARENT = 1
+INDEX_READS = {
+    "SearchVectors": EVERYTHING._replace(top_k=1).members(),
+    "Scan": {"IndexName": BY_VALUE},
+    "Query": {
+        "IndexName": BY_VALUE,
+        "KeyConditionExpression": "v = :v",
+        "ExpressionAttributeValues": {":v": {"S": "old"}},
+    },
+}
 
 
 class SearchedCluster(ScriptedCluster):
@@ -39,6 +50,10 @@ class SearchedCluster(ScriptedCluster):
 
     async def search(self) -> bool:
         return await self.vectors.search(0, EVERYTHING, self.vectors.fixed)
+
+    def start_encryption(self) -> None:
+        self.start_workers()
+        self.request("UpdateTable", TableName=Vectors.table, SSESpecification={"Enabled": True, "SSEType": "KMS"})
 
     def pages_in_flight(self) -> list[_PagePending]:
         states = [router.process.core.dispatcher.state for router in self.routers.values()]
@@ -106,10 +121,48 @@ def test_searches_succeed_while_encryption_replaces_their_index(cluster: Searche
             assert await cluster.search()
 
     before = {index.index_id for index in cluster.table().indexes if index.HasField("vector")}
-    cluster.start_workers()
-    cluster.request("UpdateTable", TableName=Vectors.table, SSESpecification={"Enabled": True, "SSEType": "KMS"})
+    cluster.start_encryption()
     cluster.complete(search_until_encrypted())
     assert before.isdisjoint(index.index_id for index in cluster.table().indexes)
+
+
+@pytest.mark.parametrize("action", INDEX_READS)
+def test_a_replica_that_missed_the_replacement_of_an_index_does_not_serve_it(
+    cluster: SearchedCluster, action: str
+) -> None:
+    def read_through_each_router() -> list[Any]:
+        """Return the response bodies, with None for each failure."""
+        request = {"TableName": Vectors.table, "ReturnConsumedCapacity": "TOTAL", **INDEX_READS[action]}
+        responses = [cluster.complete(cluster.clients.send(name, action, request, 30.0)) for name in cluster.routers]
+        return [one.body if one.is_ok else None for one in responses]
+
+    cluster.request("PutItem", TableName=Vectors.table, Item=key_of("indexed") | {"v": {"S": "old"}})
+    cluster.poll_until(lambda: not cluster.vectors.pending_work())
+    cluster.settle()
+    complete = read_through_each_router()
+    assert all(body.get("Items") or body["SearchResults"] for body in complete)
+
+    lagging = min(cluster.machines.keys() - cluster.leaders().values())
+    others = [name for name in cluster.machines if name != lagging]
+    for name in others:
+        cluster.network.cut(name, lagging, 1e6)
+        cluster.network.cut(lagging, name, 1e6)
+    cluster.start_encryption()
+    cluster.poll_until(lambda: cluster.table().encryption == catalog_pb2.ENCRYPTION_PURGING)
+    assert read_through_each_router() == complete
+    for name in others:
+        cluster.machines[name].crash(power_loss=False, restart_after_s=1e6)
+    assert not any(read_through_each_router())
+
+    # Once the table is encrypted, a single replica is enough again.
+    cluster.network.heal_all()
+    for name in others:
+        cluster.machines[name].start()
+    cluster.poll_until(lambda: cluster.table().encryption == catalog_pb2.ENCRYPTED)
+    cluster.settle()
+    for name in others:
+        cluster.machines[name].crash(power_loss=False, restart_after_s=1e6)
+    assert read_through_each_router() == complete
 
 
 def bound_pages_by_the_best_match(patch: Patch) -> None:

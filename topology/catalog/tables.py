@@ -67,6 +67,13 @@ class TableInfo:
         """Whether the table was created encrypted and writes must wait until all partitions have applied that."""
         return self.encryption == pb.ENCRYPTION_STARTING and bool(self.key_schema.hash_key)
 
+    def was_just_replaced(self, index: IndexDefinition) -> bool:
+        """Whether encryption has swapped in a copy of this index that a lagging replica may not have filled yet.
+
+        The table becomes ENCRYPTED only after every replica has applied a log entry that follows the swap.
+        """
+        return index.keeps_ring_hash and bool(index.hash_key) and self.encryption != pb.ENCRYPTED
+
     @property
     def local_indexes(self) -> tuple[IndexDefinition, ...]:
         return tuple(index for index in self.indexes if index.kind is IndexKind.LOCAL)
