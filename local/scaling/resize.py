@@ -18,7 +18,7 @@ from local.data_dir.folder import ClusterFolder
 from local.data_dir.member_record import zone_for_node, zone_for_router
 from local.security.preparation import prepare_files
 from local.settings.ports import is_free, is_own_host, spare_ports
-from local.settings.region_layout import ports_of
+from local.settings.region_layout import later_http_ports, ports_of
 from local.status.member_discovery import Survey, Surveyor
 from local.supervision.supervisor import Supervisor
 from runtime.spelling import did_you_mean
@@ -100,7 +100,8 @@ def _free_ports(folder: ClusterFolder, host: str, taken: Collection[int]) -> Ite
     root = folder.regions_root
     folders = [one for one in root.regions().values() if one.exists] if root else [folder]
     used = {*taken, *ports_of(settings for one in folders for settings in (one.founding_settings(), one.settings()))}
-    candidates = spare_ports(folder.path)
+    avoided = later_http_ports(folder.founding_settings()) if root else ()
+    candidates = spare_ports(folder.path, avoided=avoided)
     yield from (port for port in candidates if port not in used and is_free(host, port))
     raise CommandError(
         f"no free port on {host} between {min(candidates)} and {max(candidates)}",

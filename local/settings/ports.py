@@ -114,15 +114,17 @@ def is_own_host(host: str) -> bool:
 _BUSY = frozenset((errno.EADDRINUSE, errno.EACCES))
 
 
-def spare_ports(folder: Path, environment: Mapping[str, str] = os.environ) -> list[int]:
+def spare_ports(
+    folder: Path, environment: Mapping[str, str] = os.environ, *, avoided: Collection[int] = ()
+) -> list[int]:
     """Return the ports that a cluster may choose, in the order to try them. Raises CommandError for an invalid range.
 
-    The first port depends on `folder`, so each data directory has its own stable order.
+    The first port depends on `folder`, so each data directory has its own stable order. `avoided` ports come last.
     """
     ports = _chosen_range(environment.get(RANGE_VARIABLE, ""))
     digest = blake2b(str(folder).encode(), digest_size=8).digest()
     start = int.from_bytes(digest, "big") % len(ports)
-    return [*ports[start:], *ports[:start]]
+    return sorted([*ports[start:], *ports[:start]], key=lambda port: port in avoided)
 
 
 def _chosen_range(text: str) -> range:

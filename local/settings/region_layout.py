@@ -59,6 +59,12 @@ def ports_of(clusters: Iterable[ClusterSettings]) -> set[int]:
     return ports
 
 
+def later_http_ports(region: ClusterSettings, http_port: int | None = None) -> range:
+    """Return the HTTP ports that regions added after this one may need. `http_port` overrides the region's own."""
+    first = http_port or max(router.http_port for router in region.routers)
+    return range(first, first + REGIONS_MAX * len(region.routers))
+
+
 def connected(resolved: Mapping[str, ClusterSettings], token: str) -> dict[str, ClusterSettings]:
     """Return each region's settings with a `regions` section that lists all the other regions."""
     entries = [

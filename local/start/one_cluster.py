@@ -83,7 +83,7 @@ def resolve_here(
         http_port=http_port,
         running=running,
         is_free=lambda host, port: port in retired or (port not in taken and is_free(host, port) and claim(port)),
-        spare_ports=sorted(spare_ports(folder.path), key=lambda port: port in avoided),
+        spare_ports=spare_ports(folder.path, avoided=avoided),
         cores=usable_cores(),
         commands=commands,
         keeps_ports=keeps_ports,

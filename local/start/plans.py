@@ -15,7 +15,7 @@ from local.base.invocation import TRIZONE, Commands
 from local.data_dir.folder import DEFAULT_CONFIG, ClusterFolder, config_option, settings_to_start
 from local.security.preparation import last_security
 from local.settings.ports import PortClaims, free_ports
-from local.settings.region_layout import REGIONS_MAX, connected, for_region, ports_of, region_names
+from local.settings.region_layout import connected, for_region, later_http_ports, ports_of, region_names
 from local.settings.resolve import Resolved
 from local.settings.security import with_security
 from local.start.dax_choice import remember_dax, with_dax
@@ -192,15 +192,13 @@ def resolve_regions(
             # Reserve the next HTTP ports for the routers of the remaining regions.
             routers_left = sum(len(other.routers) for region, other in wanted.items() if region not in resolved)
             taken |= set(range(http_port + len(one.routers), http_port + routers_left))
-        # Regions that are added later will need the HTTP ports that follow.
-        first_port = http_port or max(router.http_port for router in one.routers)
         resolved[name] = resolve_here(
             root.region(name),
             one,
             http_port,
             commands,
             taken=taken,
-            avoided=range(first_port, first_port + REGIONS_MAX * len(one.routers)),
+            avoided=later_http_ports(one, http_port),
             keeps_ports=bool(running),
             secure=secure,
             claim=claims.claim,

@@ -35,7 +35,7 @@ def settings_text(
     """Generate a cluster.yaml with the given numbers of nodes and routers, assigned to three AZs in turn.
 
     `overrides` are additional top-level sections, and `data_folders` overrides the data folders of some nodes. Ports
-    count up from `first_port`, two for each process.
+    count up from `first_port`, two for each node and three for each router.
     """
     ports = iter(range(first_port, first_port + 100))
     document: dict[str, object] = {
@@ -56,6 +56,7 @@ def settings_text(
                 "az": ZONES[number % len(ZONES)],
                 "http_host": HOST,
                 "http_port": next(ports),
+                "grpc_port": next(ports),
                 "metrics_port": next(ports),
             }
             for number in range(routers)

@@ -15,6 +15,7 @@ import pytest
 from in_process_cli import run_trizone
 
 from local.data_dir.folder import ClusterFolder
+from local.scaling.resize import _free_ports
 from local.settings.ports import PortClaims, is_free, spare_ports
 from local.start.plans import resolve_regions
 from testbed.harness.clients import client_of
@@ -90,6 +91,8 @@ def test_a_region_does_not_choose_the_http_port_of_the_next_one(tmp_path: Path, 
             (east,) = resolve_regions(root, {EAST: wanted[EAST]}, port, root.commands, None, claims).values()
             root.region(EAST).create()
             root.region(EAST).remember(east)
+            root.remember_regions([EAST])
+            assert next(_free_ports(root.region(EAST), HOST, ())) != port + 1, "an added node must not take it either"
         resolved = resolve_regions(root, wanted, port, root.commands, None, claims)
     assert [one.settings.routers[0].http_port for one in resolved.values()] == [port, port + 1]
 

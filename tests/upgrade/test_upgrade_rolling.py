@@ -132,7 +132,7 @@ def test_a_cluster_of_the_version_before_is_upgraded_under_load(earlier: Path, t
             routers=1,
             overrides={"partitions": {"count": 3}},
             data_folders={},
-            first_port=free_http_port(data, 8),
+            first_port=free_http_port(data, 9),
         )
     )
     port = read_settings(config).routers[0].http_port
