@@ -168,10 +168,10 @@ class Checks:
             listener(process, event, fields)
 
     def _note_recovery(self, group_id: int, index: int) -> None:
-        """Forget the group's previous recovery if it committed nothing. Its winner may have lost the only copy."""
-        previous = self._recovered_at.get(group_id)
+        """Let a recovery reuse the index of one that committed nothing, whose winner may have lost the only copy."""
+        previous = self._recovered_at.get(group_id, 0)
         self._recovered_at[group_id] = index
-        if previous is not None and (group_id, previous + 1) not in self._committed:
+        if index <= previous and not any(group == group_id and at > previous for group, at in self._committed):
             self._memberships[group_id] = [one for one in self._memberships.get(group_id, ()) if one.index != previous]
             self._states.pop((group_id, previous), None)
 

@@ -498,7 +498,7 @@ def test_a_recovery_may_reuse_the_indexes_only_of_one_that_committed_nothing(has
 
     recover(1006, commit_index=1006)
     if has_committed:
-        checks._committed[1, 1007] = (1026, 0)
+        checks._committed[1, 1500] = (1026, 0)
     with pytest.raises(Violation, match="rather than") if has_committed else nullcontext():
         recover(1005, commit_index=1006)
 
