@@ -79,7 +79,7 @@ class _PagePending(Pending):
     __slots__ = ("_counts", "_part", "_run", "_submitted_s")
 
     def __init__(self, counts: TableCounts, run: _Run, part: _Part, now_s: float) -> None:
-        super().__init__(part.plan.kind, part.slice.partition, part.plan.entries_id)
+        super().__init__(data_pb2.RANGE_EVENTUAL, part.slice.partition, part.plan.entries_id)
         self.range = part.plan.range_read(part.slice, 0, PAGE_BYTES_MAX)
         if part.plan.index is None:
             self.range.vector_dimensions.update(vector_dimensions(part.plan.table.indexes))

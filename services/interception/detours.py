@@ -43,7 +43,8 @@ class Detour:
 
 class ToFollowers(Detour):
     def submit(self, pending: Pending) -> None:
-        self.was_taken = pending.avoids_leader = True
+        if pending.is_eventual:
+            self.was_taken = pending.avoids_leader = True
         self._port.submit(pending)
 
 

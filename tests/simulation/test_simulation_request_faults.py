@@ -20,6 +20,7 @@ from services.interception.holdback import Holdback
 from services.interception.injector import RULES_MAX, Injector
 from services.interception.rules import parse_rule
 from services.jobs.client import AwaitedCall
+from simulation.knobs import Encryption
 from topology.base.tunables import HELD_MS, override_of
 from topology.placement.nodes import layout_of
 from topology.status.snapshot import Snapshot
@@ -33,8 +34,8 @@ ON_DEMAND, PROVISIONED = "on-demand", "provisioned"
 class Router:
     """The router r2 with an injector. It is also the injector's probe."""
 
-    def __init__(self) -> None:
-        self.database = ScriptedCluster(partitions=3)
+    def __init__(self, **knobs) -> None:
+        self.database = ScriptedCluster(partitions=3, **knobs)
         self.database.start()
         self.database.settle()
         self._process = self.database.routers["r2"].process
@@ -433,3 +434,22 @@ def test_without_a_majority_requests_are_let_through(router):
     assert (router.get("alone"), router.injector.injections(rule)) == (None, 0)
     router.database.run_for(3.0)
     router.database.settle()
+
+
+def test_index_lag_is_not_reported_for_a_read_that_encryption_sends_to_the_leader():
+    router = Router(encryption=Encryption.KEY_LATER)
+    try:
+        router.put("a", 1)
+        # Encryption cannot finish while a node is down.
+        router.database.machines["n3"].crash(power_loss=False, restart_after_s=1e6)
+        router.database.run_for(5)
+        router.ask("UpdateTable", TableName=ON_DEMAND, SSESpecification={"Enabled": True, "SSEType": "KMS"})
+        copy, name = router.cluster.copy, ("us-east-1", ON_DEMAND)
+        router.database.poll_until(lambda: copy.tables.active[name].encryption == catalog_pb2.ENCRYPTION_PURGING)
+        router.add("index-lag")
+        router.put("a", 2)
+        router.database.run_for(0.2)
+        assert values(router.ask("Query", **by_index("a"))) == [2]
+        assert not router.last.fault
+    finally:
+        router.database.end()

@@ -136,6 +136,10 @@ def test_a_replica_that_missed_the_replacement_of_an_index_does_not_serve_it(
         responses = [cluster.complete(cluster.clients.send(name, action, request, 30.0)) for name in cluster.routers]
         return [one.body if one.is_ok else None for one in responses]
 
+    def item_count() -> int:
+        return cluster.request("DescribeTable", TableName=Vectors.table)["Table"]["ItemCount"]
+
+    assert item_count() == 10
     cluster.request("PutItem", TableName=Vectors.table, Item=key_of("indexed") | {"v": {"S": "old"}})
     cluster.poll_until(lambda: not cluster.vectors.pending_work())
     cluster.settle()
@@ -153,6 +157,7 @@ def test_a_replica_that_missed_the_replacement_of_an_index_does_not_serve_it(
     for name in others:
         cluster.machines[name].crash(power_loss=False, restart_after_s=1e6)
     assert not any(read_through_each_router())
+    assert item_count() == 11, "approximate counts need no majority"
 
     # Once the table is encrypted, a single replica is enough again.
     cluster.network.heal_all()
