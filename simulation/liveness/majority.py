@@ -37,8 +37,9 @@ def choose_faulty_minority(cluster: Cluster, rng: random.Random) -> list[Machine
     by_zone = [[machine for machine in machines if machine.az == az] for az in rng.sample(zones, len(zones))]
     for minority in (*by_zone, *([machine] for machine in rng.sample(machines, len(machines))), []):
         healed = disks.keys() - {machine.node_id for machine in minority}
+        partly_cut = {machine.node_id for machine in minority if machine.process and not machine.process.is_paused}
         if all(
-            _has_majority(disks, healed - _awaiting_catalog(cluster, disks, group_id), group_id, voters)
+            _has_majority(disks, healed - _awaiting_split(cluster, disks, group_id, partly_cut), group_id, voters)
             for group_id, voters in _voters(cluster, disks)
         ):
             return minority
@@ -59,17 +60,20 @@ def _voters(cluster: Cluster, disks: Disks) -> Iterator[tuple[int, tuple[str, ..
             yield group_id, membership.members
 
 
-def _awaiting_catalog(cluster: Cluster, disks: Disks, child: int) -> set[str]:
-    """Return the nodes that were removed from the group's parent before they applied its split.
+def _awaiting_split(cluster: Cluster, disks: Disks, child: int, partly_cut: set[str]) -> set[str]:
+    """Return the nodes that have not applied the split of the group's parent, and may be kept from opening the child.
 
-    They open the child only after the catalog has recorded that move (docs/decisions/0012). A faulty node can prevent
-    this, by leading the catalog while the parent's leader cannot reach it.
+    A node that was removed from the parent waits until the catalog has recorded that move (docs/decisions/0012). Any
+    other waits for the parent's leader (0042). If the two groups have different voters, a node in `partly_cut` can
+    keep leading the parent without reaching any other voter of the child.
     """
     parent, commits = cluster.checks.ranges.children.get(child), cluster.checks.majorities.newest
     if parent is None or parent not in commits:
         return set()
     before_split = {node_id for node_id, disk in disks.items() if parent in disk.logs and child not in disk.logs}
-    return before_split - set(commits[parent].voters)
+    voters = set(commits[parent].voters)
+    has_moved = child in commits and set(commits[child].voters) != voters
+    return before_split if has_moved and voters & partly_cut else before_split - voters
 
 
 def _has_majority(disks: Disks, healed: set[str], group_id: int, voters: tuple[str, ...]) -> bool:
