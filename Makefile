@@ -104,6 +104,11 @@ wheels-check: $(STAMP)
 test-compose: $(TESTS)
 	$(BIN)/python -m scripts.compose.prove
 
+# Test the Helm chart on a real Kubernetes cluster (not part of either tier).
+.PHONY: test-kubernetes
+test-kubernetes: $(TESTS)
+	$(BIN)/python -m scripts.kubernetes.prove $(ARGS)
+
 # Run a Docker engine in the foreground if none is running (requires root), and print the environment needed to use it.
 .PHONY: engine
 engine: $(STAMP)
@@ -146,6 +151,11 @@ settings: $(TESTS)
 .PHONY: cli-reference
 cli-reference: $(TESTS)
 	$(BIN)/python -m scripts.generate_cli
+
+# Generate the Kustomize files in deploy/kubernetes from the Helm chart.
+.PHONY: kustomize
+kustomize: $(TESTS)
+	$(BIN)/python -m scripts.generate_kustomize
 
 # Run the deterministic simulation.
 #   SEEDS=N         run N seeds on all cores, starting at FIRST

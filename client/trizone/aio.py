@@ -35,7 +35,7 @@ from trizone.values import Item
 P = ParamSpec("P")
 T = TypeVar("T")
 
-VERSION = "0.1.0"
+VERSION = "1.0.0"
 TIMEOUT_S = 10.0
 _ACTIVE_POLL_S = 0.05
 

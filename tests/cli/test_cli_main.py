@@ -48,8 +48,8 @@ def test_help_lists_every_command(monkeypatch: pytest.MonkeyPatch, capsys: pytes
 
 
 def test_version(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
-    assert run(monkeypatch, capsys, "version")[:2] == (0, "trizone 0.1.0\n")
-    assert json.loads(run(monkeypatch, capsys, "version", "--json")[1]) == {"version": "0.1.0"}
+    assert run(monkeypatch, capsys, "version")[:2] == (0, "trizone 1.0.0\n")
+    assert json.loads(run(monkeypatch, capsys, "version", "--json")[1]) == {"version": "1.0.0"}
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ import pytest
 from local.base.processes import usable_cores
 
 # The kinds with the longest files come first, so that short files fill the end of a parallel run.
-KINDS = ("compose", "simulation", "cluster", "integration", "unit")
+KINDS = ("kubernetes", "compose", "simulation", "cluster", "integration", "unit")
 FAST_BY_DEFAULT = ("integration", "unit")
 # A worker's shared cluster uses processor time from its first test to the end of the run, so its files come last.
 SHARED_CLUSTER_FIXTURES = frozenset(("shared_cluster", "dax_cluster", "endpoint"))
