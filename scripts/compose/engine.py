@@ -1,12 +1,13 @@
 """Starts and stops a private Docker engine on a machine where none is running.
 
-The engine has its own socket and directories. Stopping it restores the machine's firewall rules and IP forwarding. Its
-images stay in the cache directory for the next run.
+The engine has its own socket and directories. Stopping it deletes its bridges, and restores the machine's firewall
+rules and IP forwarding. Its images stay in the cache directory for the next run.
 """
 
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -23,17 +24,18 @@ POLL_INTERVAL_S = 0.2
 LOG_LINES_SHOWN = 8
 # vfs is the fallback. It copies whole layers, but needs no kernel support.
 STORAGE_DRIVERS = ("overlay2", "vfs")
-PROGRAMS = ("docker", "dockerd", "iptables-save", "iptables-restore")
+PROGRAMS = ("docker", "dockerd", "ip", "iptables-save", "iptables-restore")
 FORWARDING = Path("/proc/sys/net/ipv4/ip_forward")
 FIREWALL_TABLES = ("filter", "nat")
-BRIDGE_PREFIX = "br-"
+# The bridges of the default network and of all other networks. dockerd leaves them behind when it exits.
+BRIDGE = re.compile(r"docker0|br-[0-9a-f]+")
 
 
 def reason_not_to_start(which: Which = shutil.which, user: int | None = None) -> str:
     """Return the reason why no engine can be started on this machine, or "" if it is worth trying."""
     missing = [program for program in PROGRAMS if which(program) is None]
     if missing:
-        packages = "apt-get install docker.io docker-compose iptables"
+        packages = "apt-get install docker.io docker-compose iproute2 iptables"
         return f"no Docker engine is running, and starting one requires {', '.join(missing)} (Debian: {packages})"
     if (os.geteuid() if user is None else user) != 0:
         return "no Docker engine is running, and only root can start one (dockerd)"
@@ -54,9 +56,7 @@ def without_docker(rules: str, before: str) -> str:
     kept = []
     for line in rules.splitlines():
         words = line.split()
-        if line not in known and any(
-            word.lstrip(":").startswith("DOCKER") or word.startswith(BRIDGE_PREFIX) for word in words
-        ):
+        if line not in known and any(word.lstrip(":").startswith("DOCKER") or BRIDGE.fullmatch(word) for word in words):
             continue
         # The engine's masquerading rules name its networks only by address, so remove every new one.
         if words[:2] == ["-A", "POSTROUTING"] and "MASQUERADE" in words and line not in known:
@@ -65,6 +65,10 @@ def without_docker(rules: str, before: str) -> str:
             line = f"{words[0]} {policies.get(words[0], 'ACCEPT')} {' '.join(words[2:])}"
         kept.append(line)
     return "\n".join(kept) + "\n"
+
+
+def _docker_bridges() -> set[str]:
+    return set(filter(BRIDGE.fullmatch, run(["ip", "-brief", "link", "show", "type", "bridge"]).split()))
 
 
 class PrivateEngine:
@@ -79,6 +83,7 @@ class PrivateEngine:
         self._process: subprocess.Popen[bytes] | None = None
         self._firewall: dict[str, str] = {}
         self._forwarding = ""
+        self._bridges: set[str] = set()
 
     def start(self) -> None:
         """Start the engine, wait until it responds, and point this process's DOCKER_HOST at it.
@@ -87,6 +92,7 @@ class PrivateEngine:
         """
         self._firewall = {table: run(["iptables-save", "--table", table]) for table in FIREWALL_TABLES}
         self._forwarding = FORWARDING.read_text()
+        self._bridges = _docker_bridges()
         self._data.mkdir(parents=True, exist_ok=True, mode=0o700)
         os.environ["DOCKER_HOST"] = self.host
         failures = []
@@ -110,8 +116,6 @@ class PrivateEngine:
             *("--pidfile", str(self._runtime / "dockerd.pid")),
             *("--host", self.host),
             *("--storage-driver", driver),
-            # Every project creates its own networks, so docker0 would only be one more thing to clean up.
-            *("--bridge", "none"),
         ]
         self._process = start(command, self._log, die_with_parent=False)
         deadline = time.monotonic() + START_TIMEOUT_S
@@ -125,17 +129,18 @@ class PrivateEngine:
     def stop(self) -> None:
         """Stop the engine and undo its changes to the machine. Raises EngineError if it has to be killed."""
         process, self._process = self._process, None
-        if process is not None and process.poll() is None:
-            process.send_signal(signal.SIGTERM)
-            try:
-                process.wait(STOP_TIMEOUT_S)
-            except subprocess.TimeoutExpired:
-                process.kill()
-                process.wait()
-                raise EngineError(f"dockerd did not stop within {STOP_TIMEOUT_S:g} s and was killed") from None
-            finally:
-                self._end_containerd()
-                self._restore_machine()
+        if process is None:
+            return
+        try:
+            process.terminate()
+            process.wait(STOP_TIMEOUT_S)
+        except subprocess.TimeoutExpired:
+            process.kill()
+            process.wait()
+            raise EngineError(f"dockerd did not stop within {STOP_TIMEOUT_S:g} s and was killed") from None
+        finally:
+            self._end_containerd()
+            self._restore_machine()
 
     def _end_containerd(self) -> None:
         """Stop containerd, which is left running if dockerd was killed."""
@@ -155,6 +160,8 @@ class PrivateEngine:
             )
         if FORWARDING.read_text() != self._forwarding:
             FORWARDING.write_text(self._forwarding)
+        for bridge in sorted(_docker_bridges() - self._bridges):
+            run(["ip", "link", "delete", bridge])
 
     def remove_leftovers(self) -> list[str]:
         """Remove the containers, networks and volumes that a killed earlier run left in this engine, and list them."""
