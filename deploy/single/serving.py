@@ -1,7 +1,7 @@
 """Starts the container's cluster, opens it to clients, and supervises it until the container is stopped.
 
-Invariant: the routers' public ports are closed until the cluster is ready and its seed is loaded, because
-Testcontainers and many scripts only wait for the port. Until then, the routers listen on other ports.
+Invariant: the routers' public ports are closed until the cluster is ready and its seed is loaded, because many
+scripts only wait for the port or for any response. Until then, the routers listen on other ports.
 """
 
 from __future__ import annotations
@@ -171,3 +171,14 @@ def _describe(clusters: dict[str, ClusterSettings], launch: Launch, say: Echo) -
     else:
         say(f"the data is kept in {launch.db_path.resolve() / 'trizone'}")
     say(READY_LINE)
+    # Other tools wait for one of the lines that follow it in DynamoDB Local's log, usually the last.
+    configuration = {
+        "Port": settings.routers[0].http_port,
+        "InMemory": "false" if launch.db_path else "true",
+        "DbPath": launch.db_path or "null",
+        "SharedDb": "true" if settings.shared_region else "false",
+        "shouldDelayTransientStatuses": "false",
+        "CorsParams": "*",
+    }
+    for name, value in configuration.items():
+        say(f"{name}:\t{value}")
