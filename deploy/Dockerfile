@@ -10,6 +10,11 @@ ARG BASE=python:3.11-slim-bookworm
 # BASE plus a C compiler, for builds that cannot download one.
 ARG BUILDER=${BASE}
 
+# Compiling takes minutes. It reads the output of this stage, so it stays cached when only the files removed here change.
+FROM ${BUILDER} AS compiler-input
+COPY . /source
+RUN cd /source && rm -r deploy scripts && find . -name '*.md' -delete
+
 FROM ${BUILDER} AS build
 WORKDIR /source
 RUN python3 -m venv /opt/trizone && python3 -m venv /opt/build
@@ -32,13 +37,16 @@ Use \`make up-compose\`, which downloads the wheels first."; \
         exit 1; \
     }
 
-# `compile` exits with status 3 if there is no compiler. botocore keeps all its service models, because functions
-# may call any service. The .pth file puts Trizone's modules and extensions on the import path, so that containers can
-# run `python -m node` (see trizone_server/path.py). This is safe because the image contains no other project whose
-# module names could conflict. amazon.ion pulls in jsonconversion for a JSON encoder that Trizone does not use.
+# `compile` exits with status 3 if there is no compiler.
+COPY --from=compiler-input /source .
+RUN /opt/build/bin/python -m trizone_server compile || [ $? = 3 ]
+
+# botocore keeps all its service models, because functions may call any service. The .pth file puts Trizone's modules
+# and extensions on the import path, so that containers can run `python -m node` (see trizone_server/path.py). This is
+# safe because the image contains no other project whose module names could conflict. amazon.ion pulls in jsonconversion
+# for a JSON encoder that Trizone does not use.
 COPY . .
 RUN set -eu; \
-    /opt/build/bin/python -m trizone_server compile || [ $? = 3 ]; \
     /opt/build/bin/python -m hatchling build --target wheel; \
     pip=/opt/trizone/bin/pip; \
     $pip install --quiet --no-cache-dir --disable-pip-version-check --no-index --no-deps dist/*.whl; \
