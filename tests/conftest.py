@@ -35,6 +35,9 @@ register_profiles()
 _RENDERER = structlog.dev.ConsoleRenderer(colors=False, exception_formatter=structlog.dev.plain_traceback)
 structlog.configure(processors=[*structlog.get_config()["processors"][:-1], _RENDERER])
 
+# These tests need the cluster that `make test-kubernetes` starts.
+collect_ignore = [] if os.environ.get("TRIZONE_KUBERNETES") else ["kubernetes"]
+
 LOG_LINES_SHOWN = 12
 # Saving the capacity history adds a table and log entries at arbitrary moments, which tests that count them would see.
 RARE_SAVES = {"save_interval_ms": 3_600_000}
