@@ -7,12 +7,13 @@ directory, where they appear only once they are complete.
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
 import sys
 import tempfile
 import tomllib
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from hashlib import sha256
 from pathlib import Path
 
@@ -34,6 +35,19 @@ BUILD_TIMEOUT_S = 1800.0
 DEBOOTSTRAP_TIMEOUT_S = 2400.0
 # Parts of Debian that no container reads. Omitting them halves the image.
 EXCLUDED_PATHS = ("var/cache/apt/*", "var/lib/apt/lists/*", "usr/share/doc/*", "usr/share/man/*", "usr/share/locale/*")
+_PACKAGES = r"/opt/trizone/lib/python[^/]+/site-packages"
+_SERVER = f"{_PACKAGES}/trizone_server"
+# Patterns for the paths that no image may contain. /usr belongs to the base image, whose Python has wheels of its own.
+_UNWANTED = {
+    "wheels": r"(?!/usr/).*\.whl",
+    "build directories": r"/(source|wheelhouse|opt/build|root/\.cache)/.*",
+    "development tools": rf"{_PACKAGES}/(pip|setuptools|hatchling|mypyc?|pytest)/.*",
+    "caches or compiler output": rf"{_SERVER}(.*/\.[^/]+/.*|/.*\.[co])",
+    "archives": rf"{_SERVER}/.*\.(tar|tgz|gz|zip)",
+    "keys": rf"{_SERVER}/.*\.(key|pem)",
+}
+# What containers start from, relative to the server's package.
+_REQUIRED = ("__main__.py", "cluster.yaml", "deploy/pod.py", "deploy/single/__main__.py", "deploy/single/health.py")
 
 Say = Callable[[str], None]
 
@@ -99,6 +113,23 @@ def ensure_image(say: Say, cache: Path | None = None, target: str = "") -> str:
     return name
 
 
+def check_image(name: str) -> None:
+    """Check the file list of a local image, built from either target of the Dockerfile. Raises EngineError."""
+    options = ["--rm", "--pull", "never", "--network", "none", "--user", "0", "--entrypoint", "find"]
+    if problems := file_problems(docker("run", *options, name, "/", "-xdev", "-type", "f").splitlines()):
+        raise EngineError(f"the image {name} {'; it '.join(problems)}")
+
+
+def file_problems(paths: Collection[str]) -> list[str]:
+    """Describe what an image with these absolute file paths lacks, and what it should not contain."""
+    own = {re.sub(f"^{_SERVER}/", "", path) for path in paths}
+    problems = [f"lacks trizone_server/{name}" for name in _REQUIRED if name not in own]
+    for kind, pattern in _UNWANTED.items():
+        if found := [path for path in paths if re.fullmatch(pattern, path)]:
+            problems.append(f"contains {kind}, such as {min(found)}")
+    return problems
+
+
 def _build(name: str, digest: str, base: str, wheels: Path | None, target: str) -> None:
     with tempfile.TemporaryDirectory(prefix="trizone-build-") as folder:
         context = Path(folder)
@@ -130,10 +161,10 @@ def _build(name: str, digest: str, base: str, wheels: Path | None, target: str) 
 
 
 def _drop_old_images(repository: str, digest: str) -> None:
-    """Remove the images of earlier versions of the source tree, except those that a container is using."""
+    """Remove the images of earlier versions of the source tree, except those that are in use or tagged as a release."""
     listed = docker("image", "ls", "--filter", f"label={LABEL}", "--format", "{{.Repository}}:{{.Tag}}")
     for name in listed.split():
-        if name.startswith(f"{repository}:") and name != f"{repository}:{digest}" and "<none>" not in name:
+        if re.fullmatch(rf"{repository}:([0-9a-f]{{16}}|dev)", name) and name != f"{repository}:{digest}":
             subprocess.run(["docker", "image", "rm", name], capture_output=True, check=False, timeout=BUILD_TIMEOUT_S)
 
 

@@ -1,0 +1,82 @@
+"""The image's file list and tags, checked without a Docker engine."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from zipfile import ZipFile
+
+import pytest
+
+from deploy.docker import EngineError
+from deploy.image import ROOT, _drop_old_images, check_image, file_problems, source_files
+
+PACKAGES = "/opt/trizone/lib/python3.11/site-packages"
+
+
+@pytest.fixture
+def output(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The file that a fake `docker` prints. It records its arguments in `calls`, next to that file."""
+    (tmp_path / "docker").write_text(f'#!/bin/sh\ncd {tmp_path}\necho "$@" >> calls\ncat output\n')
+    (tmp_path / "docker").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    return tmp_path / "output"
+
+
+@pytest.mark.integration
+def test_an_offline_build_installs_the_server_without_the_wheelhouse(tmp_path: Path) -> None:
+    # Like the image's build context, this copy has no .gitignore that would hide files from hatchling.
+    for path in source_files():
+        (tmp_path / path).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copyfile(ROOT / path, tmp_path / path)
+    (tmp_path / "deploy" / "wheelhouse" / "rich-14.0.0-py3-none-any.whl").touch()
+    subprocess.run([sys.executable, "-m", "hatchling", "build", "--target", "wheel"], cwd=tmp_path, check=True)
+    [wheel] = (tmp_path / "dist").iterdir()
+    with ZipFile(wheel) as archive:
+        assert file_problems([f"{PACKAGES}/{name}" for name in archive.namelist()]) == []
+
+
+@pytest.mark.unit
+def test_both_images_add_only_the_installation_to_the_base() -> None:
+    stages = re.split(r"(?m)^FROM ", (ROOT / "deploy" / "Dockerfile").read_text())
+    copies = {stage.splitlines()[0]: re.findall(r"(?m)^(?:COPY|ADD) (.*)", stage) for stage in stages}
+    assert copies["${BASE}"] == copies["${BASE} AS single"] == ["--from=build /opt/trizone /opt/trizone"]
+
+
+@pytest.mark.unit
+@pytest.mark.parametrize(
+    "path",
+    [
+        f"{PACKAGES}/trizone_server/deploy/wheelhouse/rich.whl",
+        f"{PACKAGES}/trizone_server/deploy/keys/root.key",
+        f"{PACKAGES}/trizone_server/deploy/helm/trizone.tgz",
+        f"{PACKAGES}/trizone_server/node/.mypy_cache/cache.db",
+        f"{PACKAGES}/trizone_server/extensions/native.o",
+        f"{PACKAGES}/mypy/main.py",
+        "/source/pyproject.toml",
+    ],
+)
+def test_an_unwanted_file_is_named(output: Path, path: str) -> None:
+    output.write_text(path)
+    with pytest.raises(EngineError, match=f"contains .*, such as {re.escape(path)}$"):
+        check_image("trizone:test")
+
+
+@pytest.mark.unit
+def test_an_image_with_only_other_projects_files_lacks_the_server(output: Path) -> None:
+    output.write_text(f"/usr/share/python-wheels/pip.whl\n{PACKAGES}/botocore/cacert.pem\n{PACKAGES}/rich/__main__.py")
+    with pytest.raises(EngineError, match=r"the image python:3 lacks trizone_server/__main__\.py") as caught:
+        check_image("python:3")
+    assert "contains" not in str(caught.value)
+
+
+@pytest.mark.unit
+def test_a_new_build_removes_older_builds_but_no_release(output: Path) -> None:
+    old, new = "0a" * 8, "0b" * 8
+    output.write_text(f"trizone:{old} trizone:{new} trizone:1.0.0 trizone-single:{old} trizone:<none>")
+    _drop_old_images("trizone", new)
+    assert output.with_name("calls").read_text().splitlines()[1:] == [f"image rm trizone:{old}"]
