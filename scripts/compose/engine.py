@@ -74,7 +74,7 @@ def _docker_bridges() -> set[str]:
 class PrivateEngine:
     """A dockerd and its containerd that run for the duration of one command."""
 
-    def __init__(self, cache: Path, runtime: Path) -> None:
+    def __init__(self, cache: Path, runtime: Path, forwarding: Path = FORWARDING) -> None:
         """`cache` keeps images between runs. `runtime` holds this run's socket, pid file and log."""
         self._data = cache / "docker"
         self._runtime = runtime
@@ -82,6 +82,7 @@ class PrivateEngine:
         self.host = f"unix://{runtime / 'docker.sock'}"
         self._process: subprocess.Popen[bytes] | None = None
         self._firewall: dict[str, str] = {}
+        self._forwarding_file = forwarding
         self._forwarding = ""
         self._bridges: set[str] = set()
 
@@ -91,7 +92,7 @@ class PrivateEngine:
         Raises EngineError with the last lines of the engine's log.
         """
         self._firewall = {table: run(["iptables-save", "--table", table]) for table in FIREWALL_TABLES}
-        self._forwarding = FORWARDING.read_text()
+        self._forwarding = self._forwarding_file.read_text()
         self._bridges = _docker_bridges()
         self._data.mkdir(parents=True, exist_ok=True, mode=0o700)
         os.environ["DOCKER_HOST"] = self.host
@@ -158,8 +159,8 @@ class PrivateEngine:
             subprocess.run(
                 ["iptables-restore", "--table", table], input=rules, text=True, check=True, timeout=PROBE_TIMEOUT_S
             )
-        if FORWARDING.read_text() != self._forwarding:
-            FORWARDING.write_text(self._forwarding)
+        if self._forwarding_file.read_text() != self._forwarding:
+            self._forwarding_file.write_text(self._forwarding)
         for bridge in sorted(_docker_bridges() - self._bridges):
             run(["ip", "link", "delete", bridge])
 

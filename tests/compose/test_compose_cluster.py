@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import runpy
 import subprocess
 from collections.abc import Callable
 from itertools import count
@@ -13,6 +14,7 @@ from chaos.clients.registers import RegisterLoad, keys_for_partitions
 from chaos.targets.base import ProcessExit, TargetError
 from chaos.targets.compose import ComposeTarget
 from deploy.docker import docker
+from deploy.image import ROOT
 from testbed.harness.clients import client_of
 from testbed.harness.http import HttpConnection
 from testbed.harness.waiting import wait_until
@@ -51,6 +53,15 @@ def test_a_backup_is_restored_through_another_router(containers: ComposeTarget, 
     other.restore_table_from_backup(TargetTableName="restored", BackupArn=arn)
     other.get_waiter("table_exists").wait(TableName="restored", WaiterConfig={"Delay": 1, "MaxAttempts": 60})
     assert other.scan(TableName="restored", ConsistentRead=True)["Items"] == [{"pk": {"S": "a"}}]
+
+
+def test_a_vector_search_finds_numpy_in_the_image(containers: ComposeTarget) -> None:
+    example = runpy.run_path(str(ROOT / "examples" / "vector_search.py"))
+    client = client_of("http://{}:{}".format(*containers.http_address("r1")))
+    example["create_table"](client)
+    example["load_articles"](client)
+    scores = example["search"](client, "I forgot my password", tenant="globex")
+    assert scores == pytest.approx({"Choose a strong password": 0.67, "Ask for a refund": 0.82}, abs=0.01)
 
 
 def test_an_encrypted_table_needs_no_setup_and_survives_a_restart(containers: ComposeTarget) -> None:

@@ -17,7 +17,7 @@ from plugin_helpers import as_a_test, options
 from pytest_trizone.shared import SharedCluster
 
 from deploy.docker import compose_command, docker, run
-from deploy.image import SINGLE, ensure_image
+from deploy.image import SINGLE, check_image, ensure_image
 from scripts.compose.prove import PROJECT_PREFIX
 from testbed.harness.clients import client_of, make_table
 from testbed.harness.settings import HOST, free_http_port
@@ -82,6 +82,20 @@ def await_health(container: str) -> None:
 
 def shell(container: str, command: str) -> str:
     return docker("exec", container, "sh", "-c", command, merged=True)
+
+
+def test_both_images_have_the_right_files(image: str) -> None:
+    check_image(image)
+    check_image(ensure_image(lambda _: None))
+
+
+def test_docker_run_serves_a_published_port_once_the_log_says_so(image: str, port: int) -> None:
+    container = docker("run", "--detach", "--publish", f"{HOST}:{port}:8000", image).strip()
+    try:
+        wait_until(lambda: "CorsParams:" in docker("logs", container), timeout_s=180, what="the last line of the start")
+        assert client_of(f"http://{HOST}:{port}").list_tables()["TableNames"] == []
+    finally:
+        docker("rm", "--force", container)
 
 
 def test_the_compose_file_from_the_aws_manual_keeps_its_data(up: Up, port: int) -> None:

@@ -13,7 +13,7 @@ from chaos import scenario
 from deploy.docker import EngineError, compose_command, reason_without_engine, run
 from deploy.image import ROOT, cache_folder, source_files
 from deploy.support import ensure_support_images
-from scripts.compose.engine import PROGRAMS, reason_not_to_start, without_docker
+from scripts.compose.engine import PROGRAMS, PrivateEngine, reason_not_to_start, without_docker
 from scripts.compose.prove import EXIT_CANNOT, SCENARIOS
 
 pytestmark = pytest.mark.unit
@@ -128,6 +128,31 @@ def test_a_dockerd_that_cannot_start_is_told_with_its_last_words(tmp_path: Path)
     assert "vfs: " in done.stdout, "the driver that needs nothing was tried too"
 
 
+def test_the_changes_of_a_dockerd_that_has_exited_are_undone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    # This machine keeps its firewall rules and bridges in two files.
+    (tmp_path / "rules").write_text(BEFORE)
+    (tmp_path / "bridges").write_text("br-0a\n")
+    programs = {
+        "docker": "exit 1",
+        "dockerd": r"echo $@ > arguments; echo '-A FORWARD -j DOCKER' >> rules; printf 'docker0\nbr-0b\n' >> bridges",
+        "iptables-save": "cat rules",
+        "iptables-restore": "cat > rules",
+        "ip": "if [ $2 = delete ]; then grep -vx $3 bridges > left; mv left bridges; else cat bridges; fi",
+    }
+    for name, script in programs.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\ncd {tmp_path}\n{script}\n")
+        (tmp_path / name).chmod(0o755)
+    (tmp_path / "forwarding").write_text("0")
+    engine = PrivateEngine(tmp_path / "cache", tmp_path, forwarding=tmp_path / "forwarding")
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    monkeypatch.setenv("DOCKER_HOST", engine.host)
+    with pytest.raises(EngineError, match="dockerd failed to start"):
+        engine.start()
+    assert (tmp_path / "rules").read_text() == BEFORE
+    assert (tmp_path / "bridges").read_text() == "br-0a\n"
+    assert "--bridge none" not in (tmp_path / "arguments").read_text(), "`docker run --publish` needs the bridge"
+
+
 def test_a_command_that_fails_says_its_last_lines_and_one_that_hangs_ends() -> None:
     with pytest.raises(EngineError, match="failed with status 3: broken"):
         run(["sh", "-c", "echo broken >&2; exit 3"])
@@ -163,6 +188,7 @@ AFTER = """*filter
 -A INPUT -p tcp -m tcp --dport 22 -j ACCEPT
 -A INPUT -p tcp -m tcp --dport 443 -j ACCEPT
 -A FORWARD -j DOCKER-USER
+-A FORWARD -i docker0 -o docker0 -j ACCEPT
 -A FORWARD -o br-0123 -j DOCKER
 -A FORWARD -i br-0123 ! -o br-0123 -j ACCEPT
 -A DOCKER-USER -j RETURN

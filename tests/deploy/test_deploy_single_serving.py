@@ -91,6 +91,7 @@ def test_db_path_keeps_shared_tables_after_a_kill(tmp_path: Path, port: int) -> 
         assert problem(str(link)) == "the cluster is starting"
         assert "are not read or changed: shared-local-instance.db" in read_until(process, READY_LINE)
         assert problem(str(link)) == ""
+        assert "InMemory:\tfalse\nDbPath:\t.\nSharedDb:\ttrue\n" in read_until(process, "CorsParams:")
         client_of(endpoint, region="eu-west-1").put_item(TableName="Songs", Item=KEY)
         with pytest.raises(urllib.error.HTTPError, match="400") as caught:
             urllib.request.urlopen(endpoint, timeout=30)
@@ -118,7 +119,10 @@ def test_the_port_opens_after_the_seed_and_a_stop_deletes_the_data(tmp_path: Pat
         assert client_of(f"http://{HOST}:{port}", region="eu-west-1").list_tables()["TableNames"] == []
         folder = ClusterFolder(tmp_path / "state" / "data")
         assert (folder.settings().durability, folder.settings().partitions.count) == ("os", 1)
+        assert "CorsParams" not in read_until(process, READY_LINE)
         process.terminate()
+        logged = read_until(process, "CorsParams:\t*")
+        assert logged.startswith(f"Port:\t{port}\nInMemory:\ttrue\nDbPath:\tnull\nSharedDb:\tfalse\n")
         assert process.wait(60) == 0
     assert not folder.path.exists()
 
