@@ -1,25 +1,23 @@
 """The commands of a node's pod in Kubernetes: `python -m deploy.pod start|stop POD`.
 
-Run by kubernetes/zone/node.yaml. Invariant: a node is removed from the cluster only if the API server confirms that its
+Run by the nodes' StatefulSets. Invariant: a node is removed from the cluster only if the API server confirms that its
 pod was scaled away. In every other case it keeps its replicas, because its pod may come back.
 """
 
 from __future__ import annotations
 
 import argparse
-import json
 import os
 import sys
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from http import HTTPStatus
 from pathlib import Path
 from typing import Final
 
+from deploy.kube.api import Api, ApiError
 from node.membership.home import removal_mark
 from topology.settings.cluster import ClusterSettings, SettingsError, load_settings
-from wire.http_client import HttpClient, HttpError
 
 API_TIMEOUT_S: Final = 3.0
 API_ATTEMPTS: Final = 5
@@ -98,23 +96,16 @@ class ApiServer:
     pause: Callable[[float], None] = time.sleep
 
     def replicas_of(self, stateful_set: str) -> int:
-        """The desired number of pods, or 0 if the StatefulSet was deleted. Raises PodError or OSError."""
-        namespace, token = ((self.account / name).read_text().strip() for name in ("namespace", "token"))
-        path = f"/apis/apps/v1/namespaces/{namespace}/statefulsets/{stateful_set}/scale"
-        client, headers = HttpClient(self.url, API_TIMEOUT_S), {"Authorization": f"Bearer {token}"}
-        reason = ""
+        """The desired number of pods, or 0 if the StatefulSet was deleted. Raises PodError."""
+        api, reason = Api(self.url, self.account, API_TIMEOUT_S), ""
         for attempt in range(API_ATTEMPTS):
             if attempt:
                 self.pause(API_RETRY_S)
             try:
-                response = client.request("GET", path, headers=headers)
-                if response.status == HTTPStatus.NOT_FOUND:
-                    return 0
-                if response.status == HTTPStatus.OK:
-                    # The field is omitted when it is 0.
-                    return int(json.loads(response.body)["spec"].get("replicas", 0))
-                reason = str(response)
-            except HttpError as error:
+                scale = api.find(f"statefulsets/{stateful_set}/scale")
+                # The field is omitted when it is 0.
+                return 0 if scale is None else int(scale["spec"].get("replicas", 0))
+            except ApiError as error:
                 reason = str(error)
             except (ValueError, LookupError, TypeError, AttributeError):
                 reason = "the response is not a Scale object"

@@ -1,0 +1,78 @@
+"""Chooses the next pod to replace after a StatefulSet's template has changed. Pure.
+
+Each AZ has its own StatefulSets, and Kubernetes would roll them all at once. Invariant: a running pod is replaced only
+while all other pods of its kind, and of the kinds that it depends on, are ready.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from runtime.json_type import Json
+
+NAME_LABEL: Final = "app.kubernetes.io/name"
+COMPONENT_LABEL: Final = "app.kubernetes.io/component"
+# The order of a rollout, as in `trizone upgrade`.
+COMPONENTS: Final = ("node", "router", "dax")
+
+
+@dataclass(frozen=True, slots=True)
+class Wait:
+    reason: str
+
+
+@dataclass(frozen=True, slots=True)
+class Replace:
+    pod: Json
+    is_running: bool
+
+
+def next_step(stateful_sets: Sequence[Json], pods: Sequence[Json]) -> Wait | Replace | None:
+    """Return what to do next, or None if all pods are up to date and ready."""
+    by_name = {pod["metadata"]["name"]: pod for pod in pods}
+    problems: dict[str, str] = {}
+    for component in COMPONENTS:
+        outdated: list[str] = []
+        for owner in stateful_sets:
+            labels = owner["spec"]["selector"].get("matchLabels", {})
+            if (labels.get(NAME_LABEL), labels.get(COMPONENT_LABEL)) != ("trizone", component):
+                continue
+            name, status = owner["metadata"]["name"], owner.get("status", {})
+            if status.get("observedGeneration") != owner["metadata"]["generation"]:
+                return Wait(f"Kubernetes has not processed the change of {name} yet")
+            # A zone that was scaled to zero nodes is down.
+            count = max(owner["spec"]["replicas"], int(component == "node"))
+            wanted = [f"{name}-{ordinal}" for ordinal in range(count)]
+            problems |= {one: problem for one in wanted if (problem := _problem(by_name.get(one)))}
+            problems |= {one: "is leaving" for one in by_name if one.rpartition("-")[0] == name and one not in wanted}
+            outdated += [one for one in wanted if _is_outdated(by_name.get(one), status["updateRevision"])]
+        for name in sorted(outdated):
+            # Replacing a pod that cannot start does no harm, and is how a broken image or setting is rolled back.
+            is_running = _is_running(by_name[name], component)
+            if not is_running or problems.keys() <= {name}:
+                return Replace(by_name[name], is_running)
+    return Wait(", ".join(f"{name} {problem}" for name, problem in problems.items())) if problems else None
+
+
+def _problem(pod: Json | None) -> str:
+    if pod is None:
+        return "does not exist"
+    if "deletionTimestamp" in pod["metadata"]:
+        return "is stopping"
+    conditions = {one["type"]: one["status"] for one in pod["status"].get("conditions", ())}
+    if conditions.get("PodScheduled") == "False":
+        return "cannot be scheduled"
+    return "" if conditions.get("Ready") == "True" else "is not ready"
+
+
+def _is_outdated(pod: Json | None, revision: str) -> bool:
+    if pod is None or "deletionTimestamp" in pod["metadata"]:
+        return False
+    return bool(pod["metadata"]["labels"].get("controller-revision-hash") != revision)
+
+
+def _is_running(pod: Json, container: str) -> bool:
+    statuses = pod["status"].get("containerStatuses", ())
+    return any(one["name"] == container and "running" in one["state"] for one in statuses)
