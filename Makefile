@@ -49,6 +49,12 @@ compile: $(BUILD)
 wheel: compile
 	@$(BIN)/python -m hatchling build --target wheel
 
+# Build and check the packages, the images and the chart in dist/VERSION. This publishes nothing.
+# ARGS selects some of the parts: chart, python, npm, images.
+.PHONY: release
+release: $(STAMP)
+	@$(CACHING) exec $(BIN)/python -m scripts.release $(ARGS)
+
 # This also compiles the hot modules in the background, for the next start. ARGS=--no-compile turns that off.
 up: $(STAMP)
 	@$(BIN)/trizone up --compile $(ARGS)

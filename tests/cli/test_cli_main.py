@@ -10,6 +10,7 @@ import re
 import resource
 import subprocess
 import sys
+from importlib.metadata import version
 from pathlib import Path
 
 import pytest
@@ -48,8 +49,8 @@ def test_help_lists_every_command(monkeypatch: pytest.MonkeyPatch, capsys: pytes
 
 
 def test_version(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
-    assert run(monkeypatch, capsys, "version")[:2] == (0, "trizone 1.0.0\n")
-    assert json.loads(run(monkeypatch, capsys, "version", "--json")[1]) == {"version": "1.0.0"}
+    assert run(monkeypatch, capsys, "version")[:2] == (0, f"trizone {version('trizone-server')}\n")
+    assert json.loads(run(monkeypatch, capsys, "version", "--json")[1]) == {"version": version("trizone-server")}
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,1 @@
+"""`make release`: builds and checks the files of a release, and publishes nothing."""

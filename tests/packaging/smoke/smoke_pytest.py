@@ -1,0 +1,15 @@
+"""Run by `make release` with the built pytest plugin, which finds the built server on the PATH."""
+
+import boto3
+
+
+def test_an_item_survives_the_loss_of_its_leader(trizone_cluster):
+    songs = boto3.resource("dynamodb").create_table(
+        TableName="Songs",
+        KeySchema=[{"AttributeName": "id", "KeyType": "HASH"}],
+        AttributeDefinitions=[{"AttributeName": "id", "AttributeType": "S"}],
+        BillingMode="PAY_PER_REQUEST",
+    )
+    songs.put_item(Item={"id": "Sinnerman"})
+    trizone_cluster.kill_leader()
+    assert songs.get_item(Key={"id": "Sinnerman"}, ConsistentRead=True)["Item"] == {"id": "Sinnerman"}
