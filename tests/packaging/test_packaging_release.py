@@ -90,6 +90,7 @@ def test_a_missing_program_is_named_before_anything_is_built(
 
 
 def test_a_wheel_that_lacks_a_file_is_refused(tree: Path) -> None:
+    shutil.rmtree(tree / "deploy")
     write(tree / "node/kept.py")
     write(tree / "node/lost.json")
     with ZipFile(tree / "server.whl", "w") as wheel:
