@@ -27,12 +27,11 @@ from local.status.member_discovery import Surveyor, current_settings
 from local.supervision.supervisor import Supervisor
 from runtime.clock import SystemClock
 from topology.settings.certificates import operator_certificates
+from topology.status.readiness import LAG_ENTRIES_MAX
 
 # A node catches up quickly after a restart, but this also allows for a node that is far behind.
 CATCH_UP_TIMEOUT_S = 600.0
 POLL_INTERVAL_S = 0.2
-# Under write load, some entries are always in flight, so a small lag is tolerated.
-LAG_ENTRIES_MAX = 500
 _SHOWN_MAX = 3
 
 upgrade = typer.Typer()

@@ -2,7 +2,7 @@
 
 Invariant: a transfer briefly pauses writes, so it starts only after the target has been connected and caught up for
 SETTLED_S, and is retried at most every RETRY_S. A new group on a node without routers has no writes to pause, so its
-first leader skips the SETTLED_S wait.
+first leader skips the SETTLED_S wait. A transfer also waits until the routers can reach the target.
 """
 
 from __future__ import annotations
@@ -35,11 +35,13 @@ class LeaderDaemon:
         clock: Clock,
         bootstrap: catalog_pb2.Catalog,
         is_connected: Callable[[str], bool],
+        routers_reach: Callable[[str], bool] = lambda _peer: True,
     ) -> None:
         self._host = host
         self._clock = clock
         self._bootstrap = bootstrap
         self._is_connected = is_connected
+        self._routers_reach = routers_reach
         self._settled_since: dict[int, float] = {}
         self._not_before: dict[int, float] = {}
         self.draining = False
@@ -90,7 +92,8 @@ class LeaderDaemon:
                 continue
             since = self._settled_since.setdefault(group_id, now)
             is_unused = group.term == 1 and not self._host.sessions
-            if (is_unused or now - since >= SETTLED_S) and now >= self._not_before.get(group_id, 0.0):
+            is_due = (is_unused or now - since >= SETTLED_S) and now >= self._not_before.get(group_id, 0.0)
+            if is_due and self._routers_reach(preferred):
                 log.info("leadership_hand_over", partition=group_id, target=preferred)
                 self._not_before[group_id] = now + RETRY_S
                 self._host.start_transfer(group_id, preferred)

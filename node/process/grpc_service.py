@@ -226,10 +226,13 @@ class NodeService:
     async def status(
         self, request: data_pb2.StatusRequest, _context: grpc.aio.ServicerContext[Any, Any]
     ) -> data_pb2.NodeStatus:
+        if request.hurry:
+            self._host.hurry()
+        return self.own_status(with_settings=request.with_settings)
+
+    def own_status(self, *, with_settings: bool = False) -> data_pb2.NodeStatus:
         """Return the status of this node and its replicas."""
         host = self._host
-        if request.hurry:
-            host.hurry()
         status = data_pb2.NodeStatus(
             node_id=host.settings.node_id,
             az=self._az,
@@ -249,7 +252,7 @@ class NodeService:
             program_level=LEVEL,
             compiled=compiled.form() == compiled.COMPILED,
             layout=layout_of(host.catalog) if host.catalog is not None else None,
-            settings_json=self._settings_json if request.with_settings else b"",
+            settings_json=self._settings_json if with_settings else b"",
             founders_met=sorted(host.directory.founders_met),
             first_directories=self._first_directories,
             encryption=self._tables.encryption.status(),

@@ -39,7 +39,9 @@ from node.hosting.timer import HostTimer
 from node.membership.enrollment import shared_settings
 from node.membership.founding import FirstDirectories, identify_directory
 from node.membership.home import removal_mark
+from node.membership.joining import describe
 from node.monitoring.host_metrics import Families, HostCollector, read_host
+from node.monitoring.readiness import Readiness
 from node.monitoring.store_metrics import StoreCollector
 from node.process.configuration import EXIT_UNSAFE, EXIT_USAGE, StartOptions, host_settings
 from node.process.grpc_service import NodeService, transfer_all
@@ -152,7 +154,9 @@ class NodeProcess:
         self._clock, self._stopping = clock, asyncio.Event()
         self._tasks = TaskOwner(on_failure=self.stop)
         self._link_tasks: dict[str, asyncio.Task[None]] = {}
-        self.leaders = LeaderDaemon(self.host, clock, catalog, self.host.manager.connected_peers.__contains__)
+        self._readiness = self._create_readiness()
+        is_connected = self.host.manager.connected_peers.__contains__
+        self.leaders = LeaderDaemon(self.host, clock, catalog, is_connected, self._readiness.routers_reach)
         self.host.space.gauge = gauge_of(store, start.folder)
         self._compactor = Compactor(store, self.host.space, SystemClock.monotonic)
         self.tables = self._create_table_daemon(encrypted)
@@ -206,6 +210,16 @@ class NodeProcess:
             # Do not leave the sync thread running.
             self.loop.close()
             raise
+
+    def _create_readiness(self) -> Readiness:
+        open_channel = functools.partial(UnaryChannel, certificates=self.start.certificates)
+        return Readiness(
+            lambda: self.service.own_status(),
+            lambda address: describe([address], open_channel),
+            self.host.directory.peers,
+            self.host.directory.other_clocks,
+            self._tasks,
+        )
 
     def _create_table_daemon(self, encrypted: EncryptedStore) -> TableDaemon:
         host, clock = self.host, self._clock
@@ -286,7 +300,7 @@ class NodeProcess:
         self.registry.register(StoreCollector(self.store))
         ProcessCollector(registry=self.registry)
         stop_metrics = serve_metrics(
-            self.registry, self.start.node.bind_host, self.start.node.metrics_port, certificates
+            self.registry, node.bind_host, node.metrics_port, certificates, self._readiness.reasons
         )
         self.host.directory.on_changed = self._follow_directory
         self._follow_directory()

@@ -11,13 +11,13 @@ pytestmark = pytest.mark.unit
 GROUP = GROUPS[0]
 
 
-def prefer_a_follower(cluster):
+def prefer_a_follower(cluster, *routers_reach):
     """Returns the leader's daemon and the node that the catalog now prefers."""
     leader, preferred = cluster.leader(GROUP), cluster.follower(GROUP).node_id
     catalog = simulated_catalog(version=2)
     catalog.partitions[0].preferred_leader = preferred
     cluster.publish(catalog)
-    return LeaderDaemon(leader.host, leader.machine.clock, catalog, lambda _peer: True), preferred
+    return LeaderDaemon(leader.host, leader.machine.clock, catalog, lambda _peer: True, *routers_reach), preferred
 
 
 def leader_after_check(cluster, daemon, seconds):
@@ -49,4 +49,12 @@ def test_any_other_group_keeps_its_leader_for_a_while(use):
     first = cluster.leader(GROUP).node_id
     daemon, preferred = prefer_a_follower(cluster)
     assert leader_after_check(cluster, daemon, SETTLED_S + 0.1) == first
+    assert leader_after_check(cluster, daemon, 0.1) == preferred
+
+
+def test_a_node_gets_no_leadership_until_the_routers_reach_it():
+    cluster, reached = QuietCluster(), set()
+    daemon, preferred = prefer_a_follower(cluster, reached.__contains__)
+    assert leader_after_check(cluster, daemon, 0.1) != preferred
+    reached.add(preferred)
     assert leader_after_check(cluster, daemon, 0.1) == preferred
