@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+import signal
 import sys
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
@@ -189,6 +190,12 @@ def _supervisor(
     )
 
 
+def _shed_connections(parts: RouterParts) -> None:
+    log.info("router_shedding_connections")
+    for ports in parts.ports:
+        ports.http.server.shed_connections()
+
+
 async def run(
     settings: ClusterSettings,
     identity: RouterIdentity,
@@ -210,6 +217,7 @@ async def run(
     allow_open_files(2 * connections_max + limits.OTHER_OPEN_FILES)
     tasks = TaskOwner(stop.fail)
     parts = build(settings, identity, tasks, node_sources)
+    loop.add_signal_handler(signal.SIGUSR1, _shed_connections, parts)
     worker = TaskOwner(stop.fail)
     stop_admin: Callable[[], None] | None = None
     parts.core.cluster.part(Recorder).start()

@@ -144,7 +144,7 @@ class HttpServer:
         self._sweep_timer: asyncio.TimerHandle | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._drained: asyncio.Event | None = None
-        self._draining = False
+        self._draining = self._shedding = False
 
     # --- lifecycle -------------------------------------------------------------------------------------------------
 
@@ -153,6 +153,13 @@ class HttpServer:
         self._loop = loop
         self._sweep_timer = loop.call_later(limits.SWEEP_INTERVAL_MS / 1000, self._sweep)
         self.offload = Offload(loop, "codings", waiting_max=limits.CODINGS_WAITING_MAX)
+
+    def shed_connections(self) -> None:
+        """Close each connection after its next operation, so that its client reconnects through the load balancer.
+
+        This prepares for `drain`, which closes idle connections although a request may be on its way.
+        """
+        self._shedding = True
 
     def drain(self) -> asyncio.Event:
         """Refuse new connections, and close each open one after its responses. The event is set when none is left."""
@@ -344,6 +351,8 @@ class HttpServer:
         self.counts.in_flight += len(arrived)
         for exchange in arrived:
             exchange.received_at = now_s
+            if self._shedding:
+                exchange.connection.drain()
         waiting = self._waiting
         waiting.extend(arrived)
         for _ in range(min(len(waiting), limits.REQUESTS_PER_TURN_MAX)):

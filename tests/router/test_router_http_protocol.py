@@ -446,6 +446,16 @@ def test_a_peer_that_sends_its_last_byte_still_gets_its_answers() -> None:
     assert peer.transport.closed
 
 
+def test_shedding_closes_a_connection_only_after_its_next_response() -> None:
+    peer = Peer()
+    peer.server.shed_connections()
+    assert not peer.transport.closed
+    peer.send(post(b"x") + post(b"y"))
+    peer.loop.turn()
+    assert [headers["connection"] for _, headers, _ in peer.answers()] == ["keep-alive", "close"]
+    assert peer.transport.closed
+
+
 def test_draining_closes_idle_connections_at_once_and_busy_ones_after_their_answer() -> None:
     idle, busy = Peer(), Peer()
     busy.handler.hold = True
