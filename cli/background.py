@@ -13,11 +13,13 @@ from local.base.invocation import TRIZONE
 from local.clients.console_api import ConsoleApi, NoResponse, Refused
 from runtime.clock import SystemClock
 from runtime.json_type import Json
+from topology.settings.archive import S3_SCHEME
 from topology.settings.cluster import ClusterSettings, RouterSettings
 from topology.status.problems import region_problems, trigger_problems
 
 # Longer than a router waits for a region that does not respond.
 REPORT_TIMEOUT_S = 3.5
+ARCHIVE_TIMEOUT_S = 1.0
 
 
 def background_warnings(
@@ -32,7 +34,10 @@ def background_warnings(
     now_ms = SystemClock().wall_ms()
     readers: dict[str, Callable[[Json], list[str]]] = {
         "triggers": lambda report: warning_lines(trigger_problems(report), f"{TRIZONE} trigger list{option}"),
-        "backups": lambda report: backup_warnings(report, settings, f"{TRIZONE} backup list{option}", now_ms),
+        "backups": lambda report: [
+            *backup_warnings(report, f"{TRIZONE} backup list{option}", now_ms),
+            *archive_warnings(report, settings, cluster_id),
+        ],
         "regions": lambda report: warning_lines(region_problems(report), f"{TRIZONE} region list{option}"),
     }
 
@@ -47,6 +52,28 @@ def background_warnings(
         return dict(zip(readers, pool.map(fetch_warnings, readers), strict=True))
     finally:
         pool.shutdown(wait=False)
+
+
+def archive_warnings(report: Json, settings: ClusterSettings, cluster_id: str) -> list[str]:
+    """Return a warning if the archive is in use according to the backup `report`, and the routers do not share it."""
+    is_used = any(report[key] for key in ("backups", "recoveries", "schedules"))
+    if not is_used or len(settings.routers) < 2 or settings.archive.url.startswith(S3_SCHEME):
+        return []
+
+    def fingerprint_at(router: RouterSettings) -> str | None:
+        try:
+            return str(ConsoleApi(settings, router, cluster_id, ARCHIVE_TIMEOUT_S).post("archive")["fingerprint"])
+        except (NoResponse, Refused):
+            return None
+
+    with ThreadPoolExecutor(len(settings.routers)) as pool:
+        # Ask again after a difference, because a backup may have changed the archive between two responses.
+        if any(len(set(pool.map(fingerprint_at, settings.routers)) - {None}) < 2 for _ in range(2)):
+            return []
+    return [
+        "the routers see different files in the archive directory;"
+        " share it between all of them, or set archive.url to an s3:// URL"
+    ]
 
 
 def access_warnings(settings: ClusterSettings, routers: Sequence[RouterSettings], cluster_id: str) -> list[str]:

@@ -9,11 +9,7 @@ from collections.abc import Iterable
 from datetime import datetime
 
 from runtime.json_type import Json
-from runtime.listening import reachable_host
 from runtime.texts import printable
-from topology.base.addresses import is_loopback
-from topology.settings.archive import S3_SCHEME
-from topology.settings.cluster import ClusterSettings
 from topology.status.problems import Problem, backup_problems, by_kind, failed_jobs
 from topology.status.problems import table_of as table_of
 
@@ -36,20 +32,7 @@ def warning_lines(problems: Iterable[Problem], list_command: str) -> list[str]:
     ]
 
 
-def folder_lines(report: Json, settings: ClusterSettings) -> list[str]:
-    """Return a warning if the routers run on several machines but the archive is a local directory."""
-    hosts = [reachable_host(router.http_host) for router in settings.routers]
-    machines = {"localhost" if is_loopback(host) else host for host in hosts}
-    is_used = any(report[key] for key in ("backups", "recoveries", "schedules"))
-    if not is_used or len(machines) < 2 or settings.archive.url.startswith(S3_SCHEME):
-        return []
-    return [
-        "the routers run on several machines, but the archive is a directory;"
-        " share it between all of them, or set archive.url to an s3:// URL"
-    ]
-
-
-def backup_warnings(report: Json, settings: ClusterSettings, list_command: str, now_ms: int = 0) -> list[str]:
+def backup_warnings(report: Json, list_command: str, now_ms: int = 0) -> list[str]:
     """Return one line for each kind of backup problem, including failed jobs."""
     problems = [*backup_problems(report, local_time), *failed_jobs(report, now_ms, local_time)]
-    return warning_lines(problems, list_command) + folder_lines(report, settings)
+    return warning_lines(problems, list_command)

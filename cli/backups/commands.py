@@ -11,7 +11,8 @@ from typing import Annotated
 
 import typer
 
-from cli.backup_lines import folder_lines, local_time, problem_lines, table_of
+from cli.background import archive_warnings
+from cli.backup_lines import local_time, problem_lines, table_of
 from cli.backups.admin import BackupOperator, find_backup, region_of, rows_of_table
 from cli.backups.listing import tables, window
 from cli.backups.names import check_name
@@ -95,7 +96,7 @@ def list_backups(
     if from_url is None:
         operator = BackupOperator(folder)
         report = operator.fresh_report()
-        warnings, is_damaged = folder_lines(report, operator.settings), False
+        warnings, is_damaged = archive_warnings(report, operator.settings, folder.cluster_id()), False
     else:
         other = OtherArchive(from_url, folder, config)
         report = {"backups": other.backups}

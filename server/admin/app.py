@@ -92,6 +92,10 @@ class Console(Protocol):
 
     def triggers(self) -> bytes: ...
 
+    def archive(self) -> bytes:
+        """Return the fingerprint of the archive, as this router sees it."""
+        ...
+
     def backups(self, caller: Caller) -> bytes:
         """Return the backups, recovery windows, jobs and schedules."""
         ...
@@ -201,6 +205,7 @@ class Application:
             routes.COUNTERS: console.counters,
             routes.DYNAMODB: lambda: console.call(caller, operation, body, region, environ["HTTP_HOST"]),
             "/api/access": lambda: console.access(caller),
+            "/api/archive": console.archive,
             "/api/backups": lambda: console.backups(caller),
             "/api/console-link": lambda: self._link(visitor, caller),
             "/api/dax": lambda: console.dax.report(),

@@ -5,12 +5,17 @@ Invariant: if the cluster never had a job, the report comes from the router's co
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
+from hashlib import sha256
+from http import HTTPStatus
 
 import orjson
 
 from runtime.json_type import Json
 from server.admin.loop_bridge import LoopBridge
+from server.admin.replies import Refusal
+from services.archive.stores import StoreUnavailable
 from services.backups.schedule_api import change_schedule, schedule_rows
 from services.backups.status import overview
 from services.jobs.cluster import Cluster
@@ -33,6 +38,14 @@ class BackupBridge(LoopBridge):
     def report(self) -> Json:
         """Return the report that `trizone backup list --json` prints."""
         return self._run(backup_report(self._cluster))
+
+    def archive_fingerprint(self) -> str:
+        """Return a hash of the first object's name. Names are unique, so only routers that share an archive agree."""
+        try:
+            first = next(self._cluster.stores.archive.list(""), None)
+        except StoreUnavailable as error:
+            raise Refusal(HTTPStatus.SERVICE_UNAVAILABLE, str(error)) from error
+        return sha256(os.fsencode(first.name)).hexdigest() if first else ""
 
     def schedule(self, request: Json, region: str, authorize: Callable[[], None] | None) -> bytes:
         """Add, change or remove a schedule, unless `authorize` raises."""

@@ -176,6 +176,9 @@ class RouterConsole:
             warnings += resource_policy_warnings(self._copy)
         return orjson.dumps({"problem": gate.access.problem, "warnings": warnings})
 
+    def archive(self) -> bytes:
+        return orjson.dumps({"fingerprint": self._backups.archive_fingerprint()})
+
     def backups(self, caller: Caller) -> bytes:
         """Return the backup report. Raises Refusal unless the caller may see every row."""
         report = self._backups.report()

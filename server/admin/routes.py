@@ -47,6 +47,7 @@ ROUTES: Final[Mapping[str, Route]] = {
     "/api/token": Route("GET", ""),
     # The operation itself is authorized like any other.
     DYNAMODB: Route("POST", ""),
+    "/api/archive": Route("POST", "trizone:DescribeBackups"),
     "/api/backups": Route(
         "POST",
         "trizone:DescribeBackups",

@@ -48,6 +48,7 @@ ACTIONS = {
     "/api/counters": "trizone:GetMetrics",
     "/api/state": "trizone:DescribeCluster",
     "/api/access": "trizone:DescribeCluster",
+    "/api/archive": "trizone:DescribeBackups",
     "/api/console-link": "trizone:SignInToConsole",
     "/api/backups": "trizone:DescribeBackups",
     "/api/encryption": "trizone:DescribeEncryption",

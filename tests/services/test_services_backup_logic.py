@@ -14,7 +14,6 @@ from rich.console import Console
 from cli.backup_lines import backup_warnings
 from cli.backups.listing import JOBS_SHOWN_MAX, tables
 from cli.backups.times import parse_time
-from local.data_dir.folder import SHIPPED_CONFIG, read_settings
 from services.backups.timetable import Timetable, dated_name, surplus
 
 pytestmark = pytest.mark.unit
@@ -107,22 +106,11 @@ def test_what_is_no_time_or_two_is_refused(typed: str) -> None:
 def test_status_has_one_line_for_each_kind_of_trouble() -> None:
     recovery = SOUND | {"missing": [[ms("01-05T13:00:00.500"), ms("01-05T13:02:00.500")]], "problem": "away\n\x1b[2J"}
     report = NOTHING | {"backups": [SOUND, *[SOUND | {"damage": "x is missing"}] * 3], "recoveries": [recovery]}
-    assert backup_warnings(report, read_settings(SHIPPED_CONFIG), "list") == [
+    assert backup_warnings(report, "list") == [
         "backup one of Orders is damaged: x is missing (and 2 more: `list`)",
         "Orders cannot be restored to times from 2026-01-05 14:00:00 to 2026-01-05 14:02:01",
         r"recovery of Orders is waiting: away\n\x1b[2J",
     ]
-
-
-@pytest.mark.parametrize(
-    ("hosts", "url", "backups", "warnings"),
-    [("a b", "", 1, 1), ("a b", "", 0, 0), ("a b", "s3://bucket", 1, 0), ("a a", "", 1, 0), ("::1 0.0.0.0", "", 1, 0)],
-)
-def test_a_folder_for_several_machines_is_warned_of(hosts: str, url: str, backups: int, warnings: int) -> None:
-    usual = read_settings(SHIPPED_CONFIG)
-    routers = [usual.routers[0].model_copy(update={"http_host": host}) for host in hosts.split()]
-    settings = usual.model_copy(update={"routers": routers, "archive": usual.archive.model_copy(update={"url": url})})
-    assert len(backup_warnings(NOTHING | {"backups": [SOUND] * backups}, settings, "list")) == warnings
 
 
 def test_jobs_that_have_ended_are_listed_with_their_times() -> None:
