@@ -19,6 +19,7 @@ from cli.options import DataOption, JsonOption
 from local.base.errors import CommandError, unknown_name
 from local.base.invocation import TRIZONE
 from local.clients.console_api import ConsoleApi, NoResponse, Refused
+from local.clients.status_probe import settings_with_all_routers
 from local.control.access import URL_VARIABLE, control_variables
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from local.security.credentials import DENIAL_HINT, client_environment, credentials_of
@@ -73,7 +74,7 @@ def console(
     Example: trizone console --user alice
     """
     folder = ClusterFolder(data).first_cluster()
-    settings = folder.settings()
+    settings = settings_with_all_routers(folder)
     names = [one.id for one in settings.routers]
     if router and router not in names:
         raise unknown_name("router", router, names)

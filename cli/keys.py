@@ -19,6 +19,7 @@ from local.base.errors import EXIT_USAGE, CommandError, unknown_name
 from local.base.invocation import TRIZONE
 from local.base.text_tables import FittedTable
 from local.clients.console_api import ConsoleApi, NoResponse, Refused, best_api
+from local.clients.status_probe import settings_with_all_routers
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from runtime.json_type import Json
 from runtime.texts import printable
@@ -82,7 +83,7 @@ def _seconds(duration: str) -> int:
 
 
 def _fetch_report(folder: ClusterFolder, request: Json, region: str) -> Json:
-    settings, cluster_id = folder.settings(), folder.cluster_id()
+    settings, cluster_id = settings_with_all_routers(folder), folder.cluster_id()
     try:
         # Make the routers save their counts now. They normally save every few seconds, so the report would lag.
         with ThreadPoolExecutor() as pool:

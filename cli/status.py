@@ -22,7 +22,7 @@ from local.base.invocation import TRIZONE
 from local.base.processes import ProcessTable, wait_for_end
 from local.clients.cache_nodes import query_cache_nodes
 from local.clients.console_api import NoResponse
-from local.clients.status_probe import NodeProbe, NodeResponse, RouterResponse, query_cluster
+from local.clients.status_probe import NodeProbe, NodeResponse, RouterResponse, query_cluster, settings_with_all_routers
 from local.clients.throttling import summary_line, summary_of
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from local.data_dir.member_record import local_nodes
@@ -112,7 +112,7 @@ def status(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> No
     regions = root.regions()
     documents = {}
     for region, folder in (regions or {"": root}).items():
-        settings = folder.settings()
+        settings = settings_with_all_routers(folder)
         responses = query_cluster(settings, folder.cluster_id())
         found = _collect_status(folder, settings, responses)
         if found.may_be_handing_over:
@@ -201,7 +201,7 @@ def health(name: NameArgument, data: DataOption = DEFAULT_FOLDER) -> None:
     Example: trizone health n1
     """
     folder, name = process_in(ClusterFolder(data), name)
-    settings = folder.settings()
+    settings = folder.settings().with_router_replicas([name])
     router = next((one for one in settings.routers if one.id == name), None)
     cache_nodes = [one.model_copy(update={"host": one.bind_host}) for one in settings.dax.nodes if one.id == name]
     # Connect to the bind address rather than the host name, whose network may be cut off while the process is healthy.

@@ -1,6 +1,7 @@
 """The entry point of a router process: `python -m router --config DIR/cluster.yaml --id r1`.
 
 Exit status: 0 after SIGTERM, 1 if it cannot run (the reason is the last line on standard error), 2 for wrong arguments.
+SIGUSR1 announces a stop: from then on, the router closes each HTTP connection after a response.
 """
 
 from __future__ import annotations
@@ -43,6 +44,7 @@ def main(arguments: list[str] | None = None) -> int:
     options = parser.parse_args(arguments)
     try:
         settings, cluster_id = load_cluster(options.config)
+        settings = settings.with_router_replicas([options.id])
         settings.router(options.id)
     except (OSError, SettingsError, ValueError, KeyError) as error:
         sys.stderr.write(f"router {options.id}: {error.args[0] if isinstance(error, KeyError) else error}\n")

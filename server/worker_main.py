@@ -98,6 +98,7 @@ def main() -> int:
     logs.configure(component=component)
     try:
         settings, cluster_id = load_cluster(options.config or options.folder / "cluster.yaml")
+        settings = settings.with_router_replicas([options.router_id])
         settings.router(options.router_id)
         logs.configure(component=component, level=settings.logging.level)
         if settings.security.certificates:

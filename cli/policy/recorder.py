@@ -20,6 +20,7 @@ from cli.console import note
 from local.base.errors import CommandError
 from local.base.signals import STOP_SIGNALS
 from local.clients.router_client import JsonReply, RouterClient
+from local.clients.status_probe import settings_with_all_routers
 from local.data_dir.folder import ClusterFolder
 from local.security.credentials import client_environment
 from local.temporary.environment import redirected
@@ -59,7 +60,7 @@ class Recorder:
 
     def __init__(self, folder: ClusterFolder) -> None:
         self._folder = folder
-        self._settings = folder.settings()
+        self._settings = settings_with_all_routers(folder)
         suffix = "".join(secrets.choice(string.ascii_uppercase + string.digits) for _ in range(15))
         self._access_key = RECORDING_PREFIX + suffix
         self._started: list[tuple[RouterSettings, RouterClient]] = []

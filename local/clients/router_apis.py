@@ -6,6 +6,7 @@ from contextlib import suppress
 from typing import Final
 
 from local.clients.console_api import ConsoleApi, NoResponse, Refused
+from local.clients.status_probe import settings_with_all_routers
 from local.data_dir.folder import ClusterFolder
 from local.data_dir.member_record import Members
 from runtime.json_type import Json
@@ -30,7 +31,7 @@ class RouterApis:
         """The settings with the current routers. Raises CommandError."""
         members = self.folder.members()
         if self._known is None or self._known[0] != members:
-            self._known = members, self.folder.settings()
+            self._known = members, settings_with_all_routers(self.folder)
         return self._known[1]
 
     def post(self, router: RouterSettings, path: str, request: Json) -> Json:

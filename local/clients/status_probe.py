@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 
 import grpc
 
+from local.data_dir.folder import ClusterFolder
 from runtime.listening import reachable_host
 from topology.base.addresses import join_address
 from topology.settings.certificates import operator_certificates
@@ -186,6 +187,16 @@ def no_router_text(responses: Sequence[RouterResponse]) -> str:
     responds = any(one.reason in OWN_REASONS for one in responses)
     text = "no router is serving" if responds else "no router is responding"
     return f"{text} ({'; '.join(f'{one.router_id}: {one.reason}' for one in responses)})"
+
+
+def settings_with_all_routers(folder: ClusterFolder) -> ClusterSettings:
+    """Return `folder.settings()` with the routers that scaling has added in Kubernetes, as the nodes report them."""
+    settings = folder.settings()
+    if not any(router.has_replicas for router in settings.routers):
+        return settings
+    with NodeProbe(settings.nodes, folder.cluster_id(), operator_certificates(settings)) as probe:
+        statuses = [response.status for response in probe.query_members() if response.status is not None]
+    return settings.with_router_replicas(router.router_id for status in statuses for router in status.routers)
 
 
 def query_cluster(settings: ClusterSettings, cluster_id: str) -> tuple[list[NodeResponse], list[RouterResponse]]:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from local.base.errors import CommandError
 from local.base.invocation import TRIZONE
 from local.clients.node_admin import Operator, busy_hint
-from local.clients.status_probe import PROBE_TIMEOUT_S, NodeProbe, NodeResponse
+from local.clients.status_probe import PROBE_TIMEOUT_S, NodeProbe, NodeResponse, settings_with_all_routers
 from local.data_dir.folder import ClusterFolder
 from local.data_dir.member_record import Members, RemoteNode
 from topology.placement.assignment import CATALOG_PARTITION
@@ -120,7 +120,7 @@ class Surveyor:
 
 def current_settings(folder: ClusterFolder) -> ClusterSettings:
     """Return `folder.settings()` with the cluster's current nodes, if any node responds to report them."""
-    return folder.settings().model_copy(update={"nodes": Surveyor(folder).poll().nodes})
+    return settings_with_all_routers(folder).model_copy(update={"nodes": Surveyor(folder).poll().nodes})
 
 
 def operator_for(folder: ClusterFolder) -> Operator:

@@ -6,6 +6,7 @@ not discovered under load. Names carry their units: `_ms`, `_us` (microseconds) 
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from functools import lru_cache
 from typing import Annotated, Any, Literal
 
@@ -99,6 +100,11 @@ class RouterSettings(Section):
     @property
     def bind_host(self) -> str:
         return self.listen_host or self.http_host
+
+    @property
+    def has_replicas(self) -> bool:
+        """Whether this router is named like a StatefulSet's first pod, such as `router-b-0` at `router-b-0.router`."""
+        return self.id.endswith("-0") and self.http_host.startswith(f"{self.id}.")
 
     @property
     def endpoint(self) -> str:
@@ -307,6 +313,16 @@ class ClusterSettings(ExtendedSection):
     def az_of(self, router_id: str) -> str:
         """The AZ of a process that routes requests: a router or a cache node. Raises KeyError."""
         return next((one.az for one in self.dax.nodes if one.id == router_id), "") or self.router(router_id).az
+
+    def with_router_replicas(self, router_ids: Iterable[str]) -> ClusterSettings:
+        """Add the routers that were created by scaling a listed one: `router-b-1` gets the settings of `router-b-0`."""
+        replicas = [
+            first.model_copy(update={"id": name, "http_host": name + first.http_host.removeprefix(first.id)})
+            for name in sorted(set(router_ids) - self.zones.keys())
+            for first in self.routers
+            if first.has_replicas and name.startswith(first.id[:-1]) and name[len(first.id) - 1 :].isdecimal()
+        ]
+        return self.model_copy(update={"routers": (*self.routers, *replicas)}) if replicas else self
 
     def router(self, router_id: str) -> RouterSettings:
         """Return the router with this id. Raises KeyError if there is none."""
