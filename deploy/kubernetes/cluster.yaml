@@ -5,7 +5,8 @@ cluster:
   name: trizone
 
 # Each process is named after its pod and is reachable at POD.SERVICE. A pod's address changes on every start, so every
-# process listens on all interfaces. Only the founding nodes are listed. To add a node, scale its AZ's StatefulSet.
+# process listens on all interfaces. Only the founding nodes are listed. To add a node or router, scale its
+# AZ's StatefulSet.
 nodes:
   - {id: node-a-0, az: az-a, host: node-a-0.node, listen_host: 0.0.0.0, port: 7101, metrics_port: 7201, data: /var/lib/trizone/nodes/node-a-0}
   - {id: node-b-0, az: az-b, host: node-b-0.node, listen_host: 0.0.0.0, port: 7101, metrics_port: 7201, data: /var/lib/trizone/nodes/node-b-0}

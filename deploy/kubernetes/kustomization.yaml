@@ -1,6 +1,6 @@
 # Trizone in Kubernetes: a storage node and a router in each of three availability zones (AZs).
 #   kubectl apply --kustomize deploy/kubernetes
-# Before applying, set your image (below) and your zone names (az-*/kustomization.yaml). See docs/guides/containers.md.
+# Before applying, set your image (below) and your zone names (az-*/kustomization.yaml). See docs/guides/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: trizone
@@ -10,6 +10,7 @@ resources:
   - services.yaml
   - disruption.yaml
   - network.yaml
+  - rollout.yaml
   - az-a
   - az-b
   - az-c

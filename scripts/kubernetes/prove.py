@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from deploy.docker import PULL_VARIABLE, EngineError, docker
 from deploy.image import ROOT, cache_folder, ensure_image
 from scripts.compose.prove import EXIT_CANNOT, EXIT_FAILED, CannotRun, engine, say
-from scripts.kubernetes.cluster import MEMBER, SWITCH, TIMEOUT_S, Cluster, ClusterError, exit_on_signals
+from scripts.kubernetes.cluster import SWITCH, TIMEOUT_S, Cluster, ClusterError, exit_on_signals
 from scripts.kubernetes.programs import install_kubernetes
 
 # The tests upgrade from the first to the second. These tags exist only in the cluster, not in the Docker engine.
@@ -33,8 +33,8 @@ def _run_tests(cluster: Cluster, arguments: Sequence[str]) -> bool:
         say(f"starting Kubernetes with the image {image}")
         cluster.up()
         cluster.load(archive, TAGS)
-        command = [sys.executable, "-m", "pytest", "tests/kubernetes", *arguments]
-        environment = {**os.environ, SWITCH: str(cluster.directory), MEMBER: str(cluster.directory)}
+        command = cluster.command(sys.executable, "-m", "pytest", "tests/kubernetes", *arguments)
+        environment = {**os.environ, SWITCH: str(cluster.directory)}
         return subprocess.run(command, cwd=ROOT, env=environment, check=False).returncode == 0
     finally:
         archive.unlink(missing_ok=True)

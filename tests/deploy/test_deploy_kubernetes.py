@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 import yaml
+from third_party_programs import NoProgram, find_program
 
 from cli.init import init
 from deploy.image import ROOT
@@ -30,12 +31,10 @@ PROCESSES: tuple[NodeSettings | RouterSettings, ...] = (*SETTINGS.nodes, *SETTIN
 @cache
 def objects(folder: Path = FOLDER) -> list[Any]:
     """Everything that `kubectl apply --kustomize` would send."""
-    if shutil.which("kubectl"):
-        build = ["kubectl", "kustomize"]
-    elif shutil.which("kustomize"):
-        build = ["kustomize", "build"]
-    else:
-        pytest.skip("needs kubectl or kustomize")
+    try:
+        build = [find_program("kubectl"), "kustomize"]
+    except NoProgram as reason:
+        pytest.skip(str(reason))
     done = subprocess.run([*build, str(folder)], capture_output=True, text=True, check=False, timeout=60)
     assert (done.returncode, done.stderr) == (0, "")
     return list(yaml.safe_load_all(done.stdout))
@@ -140,7 +139,8 @@ def probes(file: str) -> dict[str, Any]:
 def test_no_process_is_restarted_because_others_are_lost() -> None:
     responds = yaml.safe_load(FILE.read_text())["services"]["n1"]["healthcheck"]["test"][1:]
     node = probes("node.yaml")
-    assert [probe["exec"]["command"] for probe in node.values()] == [responds] * 3
+    for name in ("startup", "liveness"):
+        assert [word.replace(r"\r\n", "\r\n") for word in node[name]["exec"]["command"]] == responds
     # A node that hangs must not get the time that a pod has for moving its replicas.
     assert all(node[name]["terminationGracePeriodSeconds"] <= 60 for name in ("startup", "liveness"))
     router = probes("router.yaml")
@@ -160,6 +160,10 @@ def test_every_az_has_a_zone_of_its_own_and_spread_looks_at_all_of_them() -> Non
         pod = found["spec"]["template"]["spec"]
         [term] = pod["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]["nodeSelectorTerms"]
         zones[name] = term["matchExpressions"][0]["values"]
+        if name.startswith("node"):
+            [apart] = pod["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+            assert apart["mismatchLabelKeys"] == ["trizone.org/az"]
+            assert "trizone.org/az" not in apart["labelSelector"]["matchLabels"]
         for constraint in pod["topologySpreadConstraints"]:
             assert "trizone.org/az" not in constraint["labelSelector"]["matchLabels"]
     assert sorted(zones) == [f"{kind}-{az}" for kind in ("node", "router") for az in "abc"]
@@ -168,8 +172,9 @@ def test_every_az_has_a_zone_of_its_own_and_spread_looks_at_all_of_them() -> Non
 
 def test_one_node_at_a_time_may_be_evicted() -> None:
     budgets = of_kind("PodDisruptionBudget")
+    assert budgets["node"]["spec"]["maxUnavailable"] == 1
+    assert budgets["router"]["spec"]["minAvailable"] == 2, "a further router that cannot start must not block a drain"
     for name in ("node", "router"):
-        assert budgets[name]["spec"]["maxUnavailable"] == 1
         wanted = budgets[name]["spec"]["selector"]["matchLabels"]
         covered = [
             owner
@@ -195,3 +200,17 @@ def test_nodes_may_read_the_replica_counts_of_their_stateful_sets_and_nothing_el
 
 def test_applying_the_files_again_does_not_scale_nodes_away() -> None:
     assert all("replicas" not in of_kind("StatefulSet")[f"node-{az}"]["spec"] for az in "abc")
+
+
+def test_a_further_router_takes_the_settings_of_the_first_in_its_zone() -> None:
+    settings = SETTINGS.with_router_replicas(["router-b-12", "router-b-0", "router-d-1", "router-b-x", "dax-a-0"])
+    added = [(router.id, router.az, router.endpoint) for router in settings.routers[3:]]
+    assert added == [("router-b-12", "az-b", "http://router-b-12.router:8000")]
+
+
+def test_the_guide_certifies_every_name_of_the_service() -> None:
+    guide = (ROOT / "docs" / "guides" / "kubernetes.md").read_text()
+    options = " ".join(word for word in guide.split() if word.startswith("--router-host="))
+    expanded = subprocess.check_output(["bash", "-c", f"echo {options}"], text=True, timeout=10)
+    names = {"trizone", "trizone.trizone", "trizone.trizone.svc", "trizone.trizone.svc.cluster.local"}
+    assert {*names, "router-b-1.router"} <= {word.partition("=")[2] for word in expanded.split()}

@@ -59,6 +59,7 @@ def test_the_pods_are_valid_and_mount_only_the_secrets_of_their_role(tmp_path: P
     file.write_text(file.read_text().replace("# components: [objects]", "components: [objects, secure]"))
     built = subprocess.run(["kubectl", "kustomize", file.parent], capture_output=True, check=True, timeout=60).stdout
     owners = [one for one in yaml.safe_load_all(built) if one["kind"] in ("StatefulSet", "Deployment")]
+    owners = [one for one in owners if one["metadata"]["name"] != "rollout"]
     assert len(owners) == 7
     for owner in owners:
         kubernetes_validate.validate(owner, "1.33", strict=True)

@@ -29,7 +29,7 @@ node:
 
 router:
   replicas: {a: 1, b: 1, c: 1}
-  # The default requests 0.5 CPU and 512Mi, and has a limit of 1Gi.
+  # The default requests 0.4 CPU and 512Mi, and has a limit of 1Gi.
   resources: {}
 
 # The Service `trizone`, which clients connect to.
@@ -63,7 +63,7 @@ security:
 # One DAX cache node in each AZ, behind the Service `trizone-dax`.
 dax:
   enabled: false
-  # The default requests 0.5 CPU and 1Gi, and has a limit of 1Gi.
+  # The default requests 0.4 CPU and 1Gi, and has a limit of 1Gi.
   resources: {}
 
 # A PodMonitor and a PrometheusRule for the Prometheus Operator.

@@ -11,7 +11,6 @@ patches:
       spec:
         template:
           spec:
-            securityContext: {fsGroupChangePolicy: OnRootMismatch}
             containers:
               - name: router
                 volumeMounts:

@@ -35,7 +35,7 @@ spec:
       containers:
         - name: dax
           {{- include "trizone.container" $ | nindent 10 }}
-          {{- include "trizone.resources" (list $ "dax" "500m" "1Gi" "1Gi") | nindent 10 }}
+          {{- include "trizone.resources" (list $ "dax" "400m" "1Gi" "1Gi") | nindent 10 }}
           command: [python, -m, dax, --config, data/cluster.yaml, --id, dax-{{ $az }}-0]
           ports:
             - {name: dax, containerPort: 8111}

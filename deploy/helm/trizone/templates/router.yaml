@@ -17,7 +17,7 @@ spec:
       containers:
         - name: router
           {{- include "trizone.container" $ | nindent 10 }}
-          {{- include "trizone.resources" (list $ "router" "500m" "512Mi" "1Gi") | nindent 10 }}
+          {{- include "trizone.resources" (list $ "router" "400m" "512Mi" "1Gi") | nindent 10 }}
           env:
             - {name: NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
           {{- with $.Values.archive.s3.credentialsSecret }}

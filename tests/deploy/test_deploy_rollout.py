@@ -1,0 +1,109 @@
+"""The rollout controller replaces one pod at a time, and never one that the cluster cannot do without."""
+
+from itertools import islice
+
+import pytest
+
+from deploy.kube.api import ApiError
+from deploy.kube.rollout import DONE, advance, states
+from deploy.kube.rollout_plan import COMPONENT_LABEL, NAME_LABEL
+
+pytestmark = pytest.mark.unit
+
+NAMES = [f"{component}-{az}" for component in ("node", "router", "dax") for az in "abc"]
+
+
+class Kubernetes:
+    """StatefulSets whose templates have changed, and their ready but outdated pods."""
+
+    def __init__(self):
+        self.sets, self.pods, self.changes, self.refusal = {}, {}, [], None
+        for name in sorted(NAMES):
+            selector = {"matchLabels": {NAME_LABEL: "trizone", COMPONENT_LABEL: name[:-2]}}
+            self.sets[name] = {
+                "metadata": {"name": name, "generation": 2},
+                "spec": {"replicas": 1, "selector": selector},
+                "status": {"observedGeneration": 2, "updateRevision": "new"},
+            }
+            self.put(f"{name}-0", "old")
+
+    def put(self, name, revision, *, ready=True, state="running"):
+        labels = {"controller-revision-hash": revision}
+        self.pods[name] = {
+            "metadata": {"name": name, "uid": "1", "resourceVersion": "1", "labels": labels},
+            "status": {
+                "conditions": [{"type": "Ready", "status": str(ready)}],
+                "containerStatuses": [{"name": name.partition("-")[0], "state": {state: {}}}],
+            },
+        }
+
+    def request(self, method, resource, body=None):
+        if method == "GET":
+            return {"items": list((self.sets if resource == "statefulsets" else self.pods).values())}
+        if self.refusal:
+            raise self.refusal
+        self.changes.append(f"{method} {resource}")
+        self.pods[resource.split("/")[1]]["metadata"]["deletionTimestamp"] = "now"
+        return {}
+
+    def advance(self):
+        return advance(self, replaces=True)
+
+
+@pytest.fixture
+def kubernetes():
+    return Kubernetes()
+
+
+def test_nodes_routers_and_cache_nodes_are_evicted_in_turn(kubernetes):
+    for pod in (f"{name}-0" for name in NAMES):
+        assert advance(kubernetes, replaces=False) == kubernetes.advance() == f"replacing {pod}"
+        assert kubernetes.advance() == f"waiting: {pod} is stopping"
+        del kubernetes.pods[pod]
+        assert kubernetes.advance() == f"waiting: {pod} does not exist"
+        kubernetes.put(pod, "new", ready=False)
+        assert kubernetes.advance() == f"waiting: {pod} is not ready"
+        kubernetes.put(pod, "new")
+    assert kubernetes.advance() == DONE
+    assert kubernetes.changes == [f"POST pods/{name}-0/eviction" for name in NAMES]
+
+
+def test_the_only_unready_node_goes_first_but_two_are_left_alone(kubernetes):
+    kubernetes.put("node-b-0", "old", ready=False)
+    kubernetes.put("node-c-0", "old", ready=False)
+    assert kubernetes.advance() == "waiting: node-b-0 is not ready, node-c-0 is not ready"
+    kubernetes.put("node-b-0", "old")
+    assert kubernetes.advance() == "replacing node-c-0"
+
+
+def test_outdated_pods_that_cannot_start_are_all_deleted(kubernetes):
+    for pod in ("node-b-0", "node-c-0"):
+        kubernetes.put(pod, "broken", ready=False, state="waiting")
+    assert [kubernetes.advance() for _ in range(3)][-1].startswith("waiting")
+    assert kubernetes.changes == ["DELETE pods/node-b-0", "DELETE pods/node-c-0"]
+
+
+def test_it_waits_for_a_leaving_node_and_for_a_zone_without_nodes(kubernetes):
+    kubernetes.put("node-b-1", "old")
+    kubernetes.sets["node-c"]["spec"]["replicas"] = 0
+    del kubernetes.pods["node-c-0"]
+    assert kubernetes.advance() == "waiting: node-b-1 is leaving, node-c-0 does not exist"
+
+
+def test_it_waits_until_kubernetes_has_seen_a_change(kubernetes):
+    kubernetes.sets["node-c"]["metadata"]["generation"] = 3
+    assert kubernetes.advance() == "waiting: Kubernetes has not processed the change of node-c yet"
+
+
+def test_other_applications_are_left_alone(kubernetes):
+    for owner in kubernetes.sets.values():
+        owner["spec"]["selector"]["matchLabels"][NAME_LABEL] = "other"
+    assert kubernetes.advance() == DONE
+
+
+def test_a_refused_eviction_is_retried(kubernetes):
+    steps = states(kubernetes, replaces=True, pause=lambda _: None)
+    kubernetes.refusal = ApiError("it would violate the pod's disruption budget", 429)
+    assert list(islice(steps, 2)) == 2 * ["waiting for the disruption budget"]
+    kubernetes.refusal = None
+    assert next(steps) == "replacing node-a-0"

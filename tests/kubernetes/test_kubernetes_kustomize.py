@@ -1,0 +1,81 @@
+"""The Kustomize files, operated with kubectl alone."""
+
+from __future__ import annotations
+
+import shutil
+
+import pytest
+from kubernetes_namespace import TABLE, TIMEOUT_S
+
+from scripts.generate_kustomize import FOLDER
+from testbed.harness.clients import client_of, make_table
+from testbed.harness.waiting import wait_until
+
+pytestmark = [pytest.mark.kubernetes, pytest.mark.timeout(2 * TIMEOUT_S)]
+
+
+def edit(path, old, new):
+    assert old in path.read_text()
+    path.write_text(path.read_text().replace(old, new))
+
+
+@pytest.fixture(scope="module")
+def files(namespace, tmp_path_factory):
+    copy = shutil.copytree(FOLDER, tmp_path_factory.mktemp("kustomize") / "files")
+    edit(copy / "kustomization.yaml", "namespace: trizone", f"namespace: {namespace.name}")
+    return copy
+
+
+@pytest.fixture(scope="module")
+def dynamodb(namespace, files):
+    namespace.kubectl("apply", "--kustomize", str(files))
+    namespace.wait_for_rollout()
+    client = client_of(f"http://{namespace.host}:8000")
+    make_table(client, TABLE)
+    return client
+
+
+def test_two_azs_cannot_share_a_zone(namespace, files, tmp_path):
+    wrong = shutil.copytree(files, tmp_path / "wrong")
+    # This zone has two machines, so there would be room for both.
+    edit(wrong / "az-c" / "kustomization.yaml", "value: zone-c", "value: zone-a")
+    edit(wrong / "kustomization.yaml", "newName: trizone", "newName: localhost/missing")
+    namespace.kubectl("apply", "--kustomize", str(wrong))
+
+    def outcomes():
+        nodes = [pod for name, pod in namespace.pods().items() if name.startswith("node")]
+        found = [one for pod in nodes for one in pod["status"].get("conditions", ()) if one["type"] == "PodScheduled"]
+        return len(found) == 3 and found
+
+    try:
+        [refused] = [one for one in wait_until(outcomes, timeout_s=60, what="scheduling") if one["status"] == "False"]
+        assert "anti-affinity" in refused["message"]
+    finally:
+        namespace.kubectl("delete", "statefulsets,pvc", "--all")
+
+
+def test_a_second_router_serves_and_a_restart_replaces_the_pods(namespace, dynamodb, measured):
+    with namespace.writing(dynamodb, measured):
+        namespace.kubectl("scale", "statefulset/router-b", "--replicas=2")
+        namespace.wait_for_rollout()
+        second = client_of(f"http://{namespace.pods()['router-b-1']['status']['podIP']}:8000")
+        assert second.list_tables()["TableNames"] == [TABLE]
+        before = namespace.pod_ids()
+        namespace.kubectl("rollout", "restart", "statefulset/node-a", "statefulset/router-b")
+        namespace.wait_for_rollout()
+    assert len(before - namespace.pod_ids()) == 3
+
+
+def test_a_broken_image_stops_one_pod_and_can_be_rolled_back(namespace, dynamodb, measured):
+    def first_image():
+        pod = namespace.pods().get("router-a-0")
+        return pod and pod["spec"]["containers"][0]["image"]
+
+    routers, before = [f"statefulset/router-{az}" for az in "abc"], namespace.pod_ids()
+    with namespace.writing(dynamodb, measured):
+        namespace.kubectl("set", "image", *routers, "router=localhost/missing")
+        wait_until(lambda: first_image() == "localhost/missing", timeout_s=120, what="the first pod is replaced")
+        namespace.wait_for_writes()
+        namespace.kubectl("rollout", "undo", *routers)
+        namespace.wait_for_rollout()
+    assert len(before - namespace.pod_ids()) == 1
