@@ -13,6 +13,7 @@ from runtime.json_type import Json
 from wire.http_client import HttpClient
 
 TIMEOUT_S: Final = 10.0
+_GROUPS: Final = {"statefulsets": "apis/apps/v1", "poddisruptionbudgets": "apis/policy/v1"}
 
 
 class ApiError(Exception):
@@ -32,7 +33,7 @@ class Api:
 
     def request(self, method: str, resource: str, body: Json | None = None) -> Json:
         """Send one request for a resource such as `pods/NAME`. Raises ApiError."""
-        group = "apis/apps/v1" if resource.startswith("statefulsets") else "api/v1"
+        group = _GROUPS.get(resource.partition("/")[0], "api/v1")
         try:
             # The kubelet replaces the token before it expires, so read it each time.
             namespace, token = ((self.account / name).read_text().strip() for name in ("namespace", "token"))

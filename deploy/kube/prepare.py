@@ -41,12 +41,18 @@ def check_change(api: Api, settings: ClusterSettings, *, is_secure: bool) -> Non
         return
     before = load_settings(installed["data"]["cluster.yaml"], "the installed cluster.yaml")
     if changes := differences(before, settings):
-        raise CommandError(f"these settings cannot be changed: {'; '.join(changes)}", hint="restore their values")
+        hint = "restore their values or, if the installed ones are wrong, uninstall the chart and install it again"
+        raise CommandError(f"these settings cannot be changed: {'; '.join(changes)}", hint=hint)
     if is_secure != (installed["metadata"].get("annotations", {}).get(SECURE_ANNOTATION) == "true"):
         raise CommandError(
             "an upgrade cannot change security.enabled, because pods with and without TLS cannot communicate",
             hint="to enable it, run `helm uninstall`, which keeps the data, and install the chart again",
         )
+    # A new Secret would overwrite the copies in the running pods, which may be the last ones.
+    for name in ("trizone-root-key", "trizone-access") if is_secure else ("trizone-root-key",):
+        if api.find(f"secrets/{name}") is None:
+            hint = "restore it from your copy, or from a router's pod that still has it mounted"
+            raise CommandError(f"the Secret {name} has been deleted", hint=hint)
 
 
 class Secrets:

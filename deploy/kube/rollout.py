@@ -1,5 +1,7 @@
 """The rollout controller: `python -m deploy.kube.rollout run|wait`.
 
+It replaces outdated pods, and keeps the nodes' disruption budget in step with their number.
+
 Invariant: a running pod is evicted, not deleted, so its disruption budget also keeps a rollout from overlapping with
 the drain of a machine. The controller has no state, so it can be restarted at any time, or run twice.
 """
@@ -16,9 +18,10 @@ from itertools import groupby
 from typing import Final
 
 from deploy.kube.api import Api, ApiError
-from deploy.kube.rollout_plan import NAME_LABEL, Replace, Wait, next_step
+from deploy.kube.rollout_plan import NAME_LABEL, Replace, Wait, next_step, nodes_needed
 
 POLL_INTERVAL_S: Final = 2.0
+NODE_BUDGET: Final = "poddisruptionbudgets/node"
 DONE: Final = "all pods are up to date and ready"
 
 
@@ -26,7 +29,10 @@ def advance(api: Api, *, replaces: bool) -> str:
     """Describe the state of the rollout and, with `replaces`, take its next step. Raises ApiError."""
     # Read the pods first. A pod that is newer than the list of StatefulSets could otherwise appear outdated.
     pods = api.request("GET", f"pods?labelSelector={NAME_LABEL}%3Dtrizone")["items"]
-    step = next_step(api.request("GET", "statefulsets")["items"], pods)
+    stateful_sets = api.request("GET", "statefulsets")["items"]
+    if replaces:
+        _update_budget(api, nodes_needed(stateful_sets))
+    step = next_step(stateful_sets, pods)
     if step is None:
         return DONE
     if isinstance(step, Wait):
@@ -36,14 +42,21 @@ def advance(api: Api, *, replaces: bool) -> str:
     return f"replacing {step.pod['metadata']['name']}"
 
 
+def _update_budget(api: Api, needed: int) -> None:
+    budget = api.find(NODE_BUDGET)
+    # The files of earlier versions set maxUnavailable, which excludes minAvailable.
+    if budget and "maxUnavailable" not in budget["spec"] and budget["spec"].get("minAvailable") != needed:
+        api.request("PUT", NODE_BUDGET, budget | {"spec": budget["spec"] | {"minAvailable": needed}})
+
+
 def _replace(api: Api, step: Replace) -> None:
     metadata = step.pod["metadata"]
     name, options = metadata["name"], {"preconditions": {key: metadata[key] for key in ("uid", "resourceVersion")}}
-    if step.is_running:
+    if step.is_stuck:
+        api.request("DELETE", f"pods/{name}", options)
+    else:
         eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}, "deleteOptions": options}
         api.request("POST", f"pods/{name}/eviction", eviction)
-    else:
-        api.request("DELETE", f"pods/{name}", options)
 
 
 def states(api: Api, *, replaces: bool, pause: Callable[[float], None] = time.sleep) -> Iterator[str]:

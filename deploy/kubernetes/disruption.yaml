@@ -5,7 +5,6 @@ metadata: {name: node}
 spec:
   selector:
     matchLabels: {app.kubernetes.io/name: trizone, app.kubernetes.io/component: node}
-  maxUnavailable: 1
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -16,6 +16,10 @@ rules:
 - apiGroups: ['']
   resources: [pods/eviction]
   verbs: [create]
+- apiGroups: [policy]
+  resources: [poddisruptionbudgets]
+  resourceNames: [node]
+  verbs: [get, update]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -74,6 +74,7 @@ def test_all_objects_match_the_published_schemas(render):
         ("security.hosts[0]=db", "require security.enabled"),
         ("archive.s3.url=s3://backups", "requires archive.s3.endpoint"),
         (f"{S3},archive.volume.enabled=true", "not both"),
+        (f"{S3},settings.s3.endpoint=http://other", "would override"),
         ("settings.archive.url=/tmp", "Use archive.volume"),
         ("settings.routers[0].id=r1", "must not list processes"),
     ],

@@ -172,7 +172,7 @@ def test_every_az_has_a_zone_of_its_own_and_spread_looks_at_all_of_them() -> Non
 
 def test_one_node_at_a_time_may_be_evicted() -> None:
     budgets = of_kind("PodDisruptionBudget")
-    assert budgets["node"]["spec"]["maxUnavailable"] == 1
+    assert budgets["node"]["spec"].keys() == {"selector"}, "the rollout controller sets the limit"
     assert budgets["router"]["spec"]["minAvailable"] == 2, "a further router that cannot start must not block a drain"
     for name in ("node", "router"):
         wanted = budgets[name]["spec"]["selector"]["matchLabels"]

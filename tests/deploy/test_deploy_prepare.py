@@ -62,7 +62,12 @@ def test_the_users_own_certificates_are_only_checked(kubernetes):
 
 
 @pytest.mark.parametrize(
-    ("count", "options", "reason"), [(4, (), "partitions.count: was 4, now 6"), (6, ("--secure",), "security.enabled")]
+    ("count", "options", "reason"),
+    [
+        (4, (), "partitions.count: was 4, now 6"),
+        (6, ("--secure",), "security.enabled"),
+        (6, (), "trizone-root-key has been deleted"),
+    ],
 )
 def test_a_change_that_cannot_be_rolled_out_is_rejected(kubernetes, count, options, reason):
     text = CONFIG.read_text().replace("count: 6", f"count: {count}")

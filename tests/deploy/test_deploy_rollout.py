@@ -18,6 +18,7 @@ class Kubernetes:
 
     def __init__(self):
         self.sets, self.pods, self.changes, self.refusal = {}, {}, [], None
+        self.budget = {"spec": {}}
         for name in sorted(NAMES):
             selector = {"matchLabels": {NAME_LABEL: "trizone", COMPONENT_LABEL: name[:-2]}}
             self.sets[name] = {
@@ -37,7 +38,13 @@ class Kubernetes:
             },
         }
 
+    def find(self, _resource):
+        return self.budget
+
     def request(self, method, resource, body=None):
+        if method == "PUT":
+            self.budget = body
+            return body
         if method == "GET":
             return {"items": list((self.sets if resource == "statefulsets" else self.pods).values())}
         if self.refusal:
@@ -107,3 +114,23 @@ def test_a_refused_eviction_is_retried(kubernetes):
     assert list(islice(steps, 2)) == 2 * ["waiting for the disruption budget"]
     kubernetes.refusal = None
     assert next(steps) == "replacing node-a-0"
+
+
+def test_a_restarting_node_does_not_get_the_revision_that_stalled_the_rollout(kubernetes):
+    kubernetes.put("node-a-0", "new", ready=False, state="waiting")
+    kubernetes.put("node-b-0", "old", ready=False, state="waiting")
+    [container] = kubernetes.pods["node-b-0"]["status"]["containerStatuses"]
+    container["lastState"] = {"terminated": {}}
+    assert kubernetes.advance().startswith("waiting")
+    container["state"]["waiting"]["reason"] = "CrashLoopBackOff"
+    assert kubernetes.advance() == "replacing node-b-0"
+
+
+def test_the_budget_allows_one_node_to_be_down_including_a_zone_without_pods(kubernetes):
+    kubernetes.advance()
+    assert kubernetes.budget["spec"] == {"minAvailable": 2}
+    kubernetes.sets["node-a"]["spec"]["replicas"] = 3
+    kubernetes.sets["node-b"]["spec"]["replicas"] = 0
+    del kubernetes.sets["node-c"]
+    kubernetes.advance()
+    assert kubernetes.budget["spec"] == {"minAvailable": 4}

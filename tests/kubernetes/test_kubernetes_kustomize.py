@@ -79,3 +79,13 @@ def test_a_broken_image_stops_one_pod_and_can_be_rolled_back(namespace, dynamodb
         namespace.kubectl("rollout", "undo", *routers)
         namespace.wait_for_rollout()
     assert len(before - namespace.pod_ids()) == 1
+
+
+def test_no_node_can_be_evicted_while_a_zone_has_no_pod(namespace, dynamodb):
+    def wait_for_budget(field, value):
+        namespace.kubectl("wait", f"--for=jsonpath={{.status.{field}}}={value}", "pdb/node")
+
+    wait_for_budget("disruptionsAllowed", 1)
+    namespace.kubectl("scale", "statefulset/node-a", "--replicas=0")
+    wait_for_budget("expectedPods", 2)
+    wait_for_budget("disruptionsAllowed", 0)

@@ -62,6 +62,13 @@ def test_a_node_that_is_down_leaves_the_others_ready():
     assert list(reasons_not_ready(a, [b])) == list(reasons_not_ready(b, [a])) == []
 
 
+def test_a_node_that_reaches_nobody_leaves_the_others_ready():
+    a, b, c = healthy()
+    c.ClearField("connected_peers")
+    assert list(reasons_not_ready(a, [b, c])) == []
+    assert "this node cannot reach node a" in reasons_not_ready(c, [a, b])
+
+
 def test_a_replica_that_is_still_being_copied_is_not_needed_yet():
     a, b, c = healthy()
     a.replicas.add(partition=2, role="installing")

@@ -49,7 +49,8 @@ def _missing_connections(own: NodeStatus, peers: Sequence[NodeStatus]) -> Iterat
     for node_id in sorted(running - responding.intersection(own.connected_peers)):
         yield f"this node cannot reach node {node_id}"
     for peer in peers:
-        if own.node_id not in peer.connected_peers:
+        # A peer that reaches no node at all is the one at fault.
+        if peer.connected_peers and own.node_id not in peer.connected_peers:
             yield f"node {peer.node_id} cannot reach this node"
     for router_id in sorted({one for peer in peers for one in router_ids(peer)} - router_ids(own)):
         yield f"router {router_id} cannot reach this node"

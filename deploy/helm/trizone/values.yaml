@@ -20,7 +20,7 @@ zones: {a: zone-a, b: zone-b, c: zone-c}
 node:
   # The number of storage nodes in each AZ. Each AZ holds one full copy of the data.
   replicas: {a: 1, b: 1, c: 1}
-  # The default requests 1 CPU and 2Gi, and has a limit of 2Gi.
+  # The default requests 1 CPU and 2Gi, and has a limit of 2Gi. Here and below, `resources` replaces the whole default.
   resources: {}
   # The volume of each node. Kubernetes does not allow an upgrade to change these values.
   storage: {size: 20Gi, className: ""}

@@ -30,7 +30,7 @@ spec:
                   cd /var/lib/trizone-security/certificates/node &&
                   printf 'GET /ready HTTP/1.0\r\n\r\n' |
                   openssl s_client -quiet -verify_quiet -verify_return_error -CAfile ca.crt -cert tls.crt -key tls.key
-                  -connect 127.0.0.1:7201 | { read -r _ status _; tail -n 1; [[ $status = 200 ]]; }
+                  -connect 127.0.0.1:7201 | { line=$(tail -n 1); echo $line; [[ $line = ready ]]; }
           livenessProbe: {exec: *health}
           volumeMounts:
             - {name: tls, mountPath: /var/lib/trizone-security/certificates/node, readOnly: true}

@@ -121,7 +121,7 @@ spec:
         readinessProbe:
           exec:
             command: [bash, -c, 'exec 3<>/dev/tcp/127.0.0.1/7201 && printf ''GET /ready HTTP/1.0\r\n\r\n'' >&3 &&
-                { read -r _ status _; tail -n 1; [[ $status = 200 ]]; } <&3']
+                { line=$(tail -n 1); echo $line; [[ $line = ready ]]; } <&3']
           timeoutSeconds: 15
           periodSeconds: 5
           failureThreshold: 3

@@ -16,6 +16,8 @@
   {{- fail "settings must not list processes. Use node.replicas, router.replicas and dax.enabled" -}}
 {{- else if or (dig "archive" "url" "" $settings) (dig "s3" "buckets_folder" "" $settings) -}}
   {{- fail "settings must not choose where files are stored. Use archive.volume or archive.s3" -}}
+{{- else if and $s3.url (omit (default dict $settings.s3) "import_encoding") -}}
+  {{- fail "settings.s3 would override archive.s3. Set the server and the credentials in archive.s3" -}}
 {{- else if or $settings.private_links (omit (default dict $settings.security) "encryption") -}}
   {{- fail "the pods cannot mount the files of settings.security or settings.private_links. Use security.enabled" -}}
 {{- end -}}

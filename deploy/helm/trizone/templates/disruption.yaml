@@ -9,8 +9,8 @@ spec:
   selector:
     matchLabels: { {{- include "trizone.labels" . -}} }
   {{- if eq . "node" }}
-  # Partitions lose their majority when two nodes are down.
-  maxUnavailable: 1
+  # The rollout controller sets minAvailable to all nodes but one. Until then, no node can be evicted. maxUnavailable
+  # would not be safe: Kubernetes leaves a StatefulSet out of the count while its only pod is being recreated.
   {{- else }}
   # These pods are interchangeable, so an additional one that cannot start must not block a drain.
   minAvailable: 2

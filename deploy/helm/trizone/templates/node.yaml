@@ -50,9 +50,9 @@ spec:
             failureThreshold: 6
             terminationGracePeriodSeconds: 30
           # Drains and rollouts wait for this probe. It prints the response's last line, so the pod's events give the
-          # reason for a failure.
+          # reason for a failure. The status is not enough, because earlier versions respond to any path with 200.
           readinessProbe:
-            {{- include "trizone.probe" (list $ "node" "/ready" "{ read -r _ status _; tail -n 1; [[ $status = 200 ]]; }") | nindent 12 }}
+            {{- include "trizone.probe" (list $ "node" "/ready" "{ line=$(tail -n 1); echo $line; [[ $line = ready ]]; }") | nindent 12 }}
             periodSeconds: 5
             failureThreshold: 3
           volumeMounts:

@@ -3,6 +3,7 @@ rules:
   - {apiGroups: [apps], resources: [statefulsets], verbs: [list]}
   - {apiGroups: [""], resources: [pods], verbs: [list, delete]}
   - {apiGroups: [""], resources: [pods/eviction], verbs: [create]}
+  - {apiGroups: [policy], resources: [poddisruptionbudgets], resourceNames: [node], verbs: [get, update]}
 ---
 # Replaces outdated pods one at a time across all zones (deploy/kube/rollout.py).
 apiVersion: apps/v1
