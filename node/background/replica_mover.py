@@ -37,7 +37,12 @@ TRANSFER_RETRY_S = 2.0
 
 class ReplicaDaemon:
     def __init__(
-        self, host: NodeHost, clock: Clock, confirmed_at: Callable[[], float], settled: Callable[[], None]
+        self,
+        host: NodeHost,
+        clock: Clock,
+        confirmed_at: Callable[[], float],
+        settled: Callable[[], None],
+        routers_reach: Callable[[str], bool] = lambda _peer: True,
     ) -> None:
         """`confirmed_at` returns the monotonic time at which this node's catalog was last known to be current.
         `settled` is called when a membership change commits, because there may be something to report to the catalog.
@@ -46,6 +51,7 @@ class ReplicaDaemon:
         self._clock = clock
         self._confirmed_at = confirmed_at
         self._settled = settled
+        self._routers_reach = routers_reach
         self._queried_at = -math.inf
         self._interval_s = CHECK_INTERVAL_S
         self._quiescence_seen = 0
@@ -112,10 +118,13 @@ class ReplicaDaemon:
     def _transfer(self, move: MoveProgress, group: RaftReplica, step: TransferLeadership, now: float) -> str | None:
         if not step.targets:
             return "none of the remaining replicas has caught up enough to become leader"
+        target = next(filter(self._routers_reach, step.targets), None)
+        if target is None:
+            return "none of the remaining replicas has confirmed that the routers reach it"
         if now - move.transferred_at >= TRANSFER_RETRY_S:
             move.transferred_at = now
-            log.info("leadership_hand_over", partition=group.group_id, target=step.targets[0])
-            self._host.start_transfer(group.group_id, step.targets[0])
+            log.info("leadership_hand_over", partition=group.group_id, target=target)
+            self._host.start_transfer(group.group_id, target)
         return None
 
     def _change(self, group: RaftReplica, change: MembershipChange) -> str | None:

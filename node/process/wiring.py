@@ -160,7 +160,9 @@ class NodeProcess:
         self.host.space.gauge = gauge_of(store, start.folder)
         self._compactor = Compactor(store, self.host.space, SystemClock.monotonic)
         self.tables = self._create_table_daemon(encrypted)
-        self.replicas = ReplicaDaemon(self.host, clock, lambda: self.tables.confirmed_at, self.tables.changed)
+        self.replicas = ReplicaDaemon(
+            self.host, clock, lambda: self.tables.confirmed_at, self.tables.changed, self._readiness.routers_reach
+        )
         self.sweeper = ExpirySweeper(self.host, clock, settings.background.ttl_sweep_interval_ms / 1000)
         self.service = NodeService(
             self.host,

@@ -121,6 +121,7 @@ class MovingCluster:
         self.random = random.Random(seed)
         self.queue: deque[Callable[[], None]] = deque()
         self.cut: set[str] = set()
+        self.without_routers: set[str] = set()
         self._replication = replication
         self.catalog = CatalogState()
         self.catalog.apply(catalog_pb2.CatalogCommand(bootstrap=catalog_pb2.Bootstrap(catalog=_first_catalog())))
@@ -150,7 +151,9 @@ class MovingCluster:
             metrics=NodeMetrics(CollectorRegistry()),
             stop_process=_stop,
         )
-        machine.daemon = ReplicaDaemon(host, self.clock, lambda: float("inf"), lambda: None)
+        machine.daemon = ReplicaDaemon(
+            host, self.clock, lambda: float("inf"), lambda: None, lambda peer: peer not in self.without_routers
+        )
         for peer in self.machines.values():
             if peer is not machine and peer.host is not None and not {node_id, peer.node_id} & self.cut:
                 host.peer_connected(peer.node_id)

@@ -73,6 +73,17 @@ def test_the_leader_that_must_leave_transfers_leadership_first(cluster: MovingCl
     assert cluster.read("k59") == "v59"
 
 
+def test_the_leader_that_must_leave_chooses_a_successor_that_the_routers_reach(cluster: MovingCluster) -> None:
+    cluster.hand_to("n3")
+    cluster.without_routers = {"n1", "n2", "n4"}
+    cluster.move("n1", "n2", "n4")
+    cluster.run(5.0)
+    assert cluster.leader() is cluster.host("n3")
+    cluster.without_routers.remove("n2")
+    wait_on(cluster, "n1", "n2", "n4")
+    assert cluster.leader() is cluster.host("n2")
+
+
 def test_a_moved_replica_stays_where_it_is_after_restarts(cluster: MovingCluster) -> None:
     fill(cluster)
     cluster.move("n1", "n2", "n4")

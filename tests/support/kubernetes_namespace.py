@@ -75,7 +75,7 @@ class Namespace:
                 try:
                     write(key)
                 except Exception as error:
-                    failures.append(f"{time.strftime('%X')} {error!r}")
+                    failures.append(f"{time.strftime('%X')}, after {time.monotonic() - began:.2f} s: {error!r}")
                 else:
                     self.acknowledged.add(key)
                 durations.append(time.monotonic() - began)
