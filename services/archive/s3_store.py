@@ -196,7 +196,10 @@ def _permanent_error_code(status: int, code: str) -> str:
 def _is_web_page(response: Any) -> bool:
     """Whether a web server or a proxy responded instead of S3. Web servers send an ETag too."""
     headers = response["ResponseMetadata"]["HTTPHeaders"]
-    return bool(headers.get("content-type", "").startswith("text/html")) and "x-amz-request-id" not in headers
+    is_empty = headers.get("content-length") == "0" or response["ResponseMetadata"]["HTTPStatusCode"] == 204
+    # moto labels its empty responses as HTML, and uses another header for the request id.
+    is_s3 = "x-amz-request-id" in headers or (is_empty and "x-amzn-requestid" in headers)
+    return bool(headers.get("content-type", "").startswith("text/html")) and not is_s3
 
 
 class _Download:

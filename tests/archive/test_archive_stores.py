@@ -203,6 +203,15 @@ def test_a_server_that_is_away_or_refuses_is_not_an_empty_one(s3: LocalS3) -> No
     assert store.get("a/b") == b"x"
 
 
+def test_the_empty_responses_of_moto_are_not_web_pages(s3: LocalS3) -> None:
+    store, headers = store_on(s3), (("Content-Type", "text/html"), ("ETag", '"a"'), ("x-amzn-requestid", "1"))
+    s3.forced_answer = Answer(200, b"", headers)
+    store.put("a/b", b"x")
+    store.delete("a/b")
+    s3.forced_answer = Answer(200, b"<html></html>", headers)
+    assert_unavailable(store, "did not send a valid S3 response")
+
+
 def test_a_lasting_refusal_is_told_from_an_outage(s3: LocalS3) -> None:
     store = store_on(s3)
     for answer, code in (
