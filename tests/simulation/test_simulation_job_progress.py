@@ -30,6 +30,7 @@ NOT_JOBS = {
     **dict.fromkeys(("capacity-save", "capacity-prune"), "a timer of metrics"),
     **dict.fromkeys(("split-watch", "split-hot-ranges"), "measures partitions; the splits that it requests have a row"),
     **dict.fromkeys(("end-rule", "held-followers"), "a timer of a fault that a user injects"),
+    **dict.fromkeys(("readiness", "routers-of:{}"), "asks peers for their status once, with a timeout"),
     "compaction": "works on the files of RocksDB, which the simulation does not have",
 }
 
