@@ -15,7 +15,7 @@ import pytest
 from scripts.release.__main__ import main, staged
 from scripts.release.checks import VERSION_LINES, ReleaseError, check_image_sources, check_wheel, release_version
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 ROOT = Path(__file__).parents[2]
 VERSION = version("trizone-server")
