@@ -62,21 +62,26 @@ def replay(seed: int, group: int | None, key: str | None, only: str, splits: str
 def run_many(options: argparse.Namespace) -> int:
     """Run the requested batches of seeds in worker processes. Returns the exit status."""
     situations = Counter[str]()
+    failures: list[str] = []
     if options.only != ALL:
-        return _run_batch(options, options.only, options.seconds, situations)
+        return _run_batch(options, options.only, options.seconds, situations, failures)
     statuses = []
     for only, share in (SHARES_OF_SOAK if options.soak else SHARES_OF_ALL).items():
         write(f"--- {only} runs")
-        statuses.append(_run_batch(options, only, options.seconds and share * options.seconds, situations))
+        statuses.append(_run_batch(options, only, options.seconds and share * options.seconds, situations, failures))
     write(f"--- seeds in which a rare situation occurred\n{describe_counts(situations)}")
+    if failures:
+        write("\n".join([f"--- {counted(len(failures), 'failed seed')}", *failures]))
     if options.soak and (missing := [name for name in NAMES if not situations[name]]):
         write(f"never occurred: {', '.join(missing)}")
         return EXIT_FAILURE
     return max(statuses)
 
 
-def _run_batch(options: argparse.Namespace, only: str, seconds: float | None, situations: Counter[str]) -> int:
-    """Run one batch of seeds and add its rare situations to `situations`. Returns the exit status."""
+def _run_batch(
+    options: argparse.Namespace, only: str, seconds: float | None, situations: Counter[str], failures: list[str]
+) -> int:
+    """Run one batch of seeds, adding to `situations` and `failures`. Returns the exit status."""
     count: int = options.seeds if options.seeds is not None else (sys.maxsize if seconds else 100)
     first: int = options.first
     monotonic = SystemClock.monotonic
@@ -100,7 +105,8 @@ def _run_batch(options: argparse.Namespace, only: str, seconds: float | None, si
             if not outcome.is_good:
                 why = outcome.violation or "a history was too large to check"
                 kind = kind_of(outcome.seed, only)
-                display.print(f"{describe(outcome)}\n{why}\n{_repeat_with(outcome.seed, kind, options.splits)}")
+                failures.append(f"{why}\n{_repeat_with(outcome.seed, kind, options.splits)}")
+                display.print(f"{describe(outcome)}\n{failures[-1]}")
             display.advance(totals.seeds, totals.violations, monotonic() - started_at)
     elapsed_s = monotonic() - started_at
     situations.update(totals.situations)

@@ -161,6 +161,18 @@ def test_only_a_soak_fails_if_a_rare_situation_never_occurs(monkeypatch, capsys,
     assert (f"never occurred: {NAMES[0]}\n" in output) == bool(status)
 
 
+def test_a_run_of_all_kinds_ends_with_its_failures(monkeypatch, capsys):
+    """A CI system may show only the end of a log."""
+    worker = (
+        "import json, sys\n"
+        "for seed in map(int, sys.stdin):\n"
+        "    print(json.dumps(dict(seed=seed, violation='stuck' * (seed == 2 and 'core' in sys.argv))), flush=True)"
+    )
+    monkeypatch.setattr(pool, "PROGRAM", ("-c", worker))
+    assert __main__.main(["--all", "--seeds", "13"]) == 1
+    assert capsys.readouterr().out.endswith("--- 1 failed seed\nstuck\nrepeat with: make sim SEED=2 CORE=1\n")
+
+
 def test_no_seed_at_all_is_no_success(capsys: pytest.CaptureFixture[str]) -> None:
     assert __main__.main(["--seconds", "0.000001"]) == 1
     assert capsys.readouterr().out.startswith("0 seeds")
