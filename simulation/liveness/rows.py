@@ -126,7 +126,7 @@ def _heals(view: ClusterSnapshot) -> Samples:
             measure = tuple(
                 (*other.target_replicas, other.is_move_stalled, _catch_up(view, other.id)) for other in moving
             )
-            yield Sample(f"partition {one.id} on {old}", measure, is_healthy)
+            yield Sample(f"partition {one.id} on {old}", measure, is_healthy and view.can_plan_move(one))
 
 
 # ------------------------------------------------------------------ tables

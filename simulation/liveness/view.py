@@ -72,6 +72,11 @@ class ClusterSnapshot:
             return False
         return self._can_cooperate({*nodes, *(self.leaders[one].node_id for one in groups)})
 
+    def can_plan_move(self, partition: pb.Partition) -> bool:
+        """Whether the catalog's leader reaches a majority of the partition's replicas (docs/decisions/0036)."""
+        reached = sum(self.is_healthy(nodes=[node_id]) for node_id in partition.replicas)
+        return 2 * reached > len(partition.replicas)
+
     def have_space(self, nodes: Iterable[str]) -> bool:
         processes = (self.running[one] for one in nodes if one in self.running)
         return all(one.host.space.gauge.free_bytes() >= one.machine.disk_bytes for one in processes)
