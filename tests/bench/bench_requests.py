@@ -75,6 +75,7 @@ OPERATIONS = {
         Operation("batch", "BatchWriteItem 25", "BatchWriteItem", items=ITEMS_OF_A_BATCH),
         Operation("query20", "Query 20 items", "Query", QUERY_TABLE, ITEMS_OF_A_SHORT_QUERY),
         Operation("transact", "TransactWrite 2", "TransactWriteItems", items=2, in_order=True),
+        Operation("transact-local", "TransactWrite 2 local", "TransactWriteItems", items=2, in_order=True),
         Operation("transact-get", "TransactGet 2", "TransactGetItems", items=2),
     )
 }
@@ -166,17 +167,27 @@ def _changing_bodies(table: str, count: int) -> list[dict[str, Any]]:
 
 def pairs(count: int) -> list[tuple[int, int]]:
     """Items by two, those of each pair in different partitions however many there are, no item in two pairs."""
-    schema = KeySchema(KeyAttribute("pk", "S"))
     quarters: dict[int, list[int]] = {quarter: [] for quarter in range(4)}
     for number in range(count):
         # The ring is cut into equal slices, so one ends between the first quarter and the third.
-        quarters[schema.item_key_of_key({"pk": {"S": key_name(number)}})[0] >> 6].append(number)
+        quarters[_item_key(number)[0] >> 6].append(number)
     # Of a handful of items none may lie there.
     return list(zip(quarters[0], quarters[2], strict=False)) or [(0, 1)]
 
 
+def local_pairs(count: int) -> list[tuple[int, int]]:
+    """The items of `pairs`, paired with their neighbours on the ring. Only a pair at a boundary spans partitions."""
+    ordered = sorted((number for pair in pairs(count) for number in pair), key=_item_key)
+    # Sorting by number spreads consecutive requests over the partitions.
+    return sorted(zip(ordered[::2], ordered[1::2], strict=True))
+
+
+def _item_key(number: int) -> bytes:
+    return KeySchema(KeyAttribute("pk", "S")).item_key_of_key({"pk": {"S": key_name(number)}})
+
+
 def _transaction_bodies(operation: Operation, count: int) -> list[dict[str, Any]]:
-    """Two puts, or two reads, in two partitions."""
+    """Two puts or two reads. They are in two partitions, except for `transact-local`."""
     if operation.target == "TransactGetItems":
         keys = [
             {"Get": {"TableName": TABLE, "Key": {"pk": {"S": key_name(number)}}}} for number in range(max(2, count))
@@ -187,7 +198,8 @@ def _transaction_bodies(operation: Operation, count: int) -> list[dict[str, Any]
     def put(number: int) -> dict[str, Any]:
         return {"Put": {"TableName": TABLE, "Item": {"pk": {"S": key_name(number)}, "value": {"S": texts[number]}}}}
 
-    return [{"TransactItems": [put(one), put(other)]} for one, other in pairs(count)]
+    chosen = local_pairs(count) if operation.name == "transact-local" else pairs(count)
+    return [{"TransactItems": [put(one), put(other)]} for one, other in chosen]
 
 
 def bodies(operation: Operation, count: int) -> list[dict[str, Any]]:
@@ -198,7 +210,7 @@ def bodies(operation: Operation, count: int) -> list[dict[str, Any]]:
         return _update_bodies(count)
     if operation in (CHANGE_PLAIN, CHANGE_STREAMED):
         return _changing_bodies(operation.table, count)
-    if operation.name in TRANSACTIONS:
+    if operation.target.startswith("Transact"):
         return _transaction_bodies(operation, count)
     items = (
         query_items(count)

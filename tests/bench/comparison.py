@@ -17,7 +17,7 @@ from bench_requests import OPERATIONS
 
 COMPARED = ("put", "strong", "eventual")
 # Of a peer that has transactions over any two keys also these.
-WITH_TRANSACTIONS = (*COMPARED, "transact", "transact-get")
+WITH_TRANSACTIONS = (*COMPARED, "transact-local", "transact", "transact-get")
 OURS = "trizone"
 # Of all answers: a socket that was lost once does not void a line.
 ERRORS_MAX = 0.01

@@ -7,7 +7,8 @@ from collections.abc import Sequence
 from wire.fields import framed
 
 PUT, RANGE, TXN = "/etcdserverpb.KV/Put", "/etcdserverpb.KV/Range", "/etcdserverpb.KV/Txn"
-PATHS = {"put": PUT, "strong": RANGE, "eventual": RANGE, "batch": TXN, "transact": TXN, "transact-get": TXN}
+WRITES = {"put": PUT, "batch": TXN, "transact": TXN, "transact-local": TXN}
+PATHS = WRITES | {"strong": RANGE, "eventual": RANGE, "transact-get": TXN}
 # Field numbers.
 _KEY, _VALUE = 1, 2
 # The operations of a Txn without conditions, which always succeeds, and their two kinds.
@@ -23,7 +24,7 @@ def message(operation: str, items: Sequence[tuple[bytes, bytes]]) -> bytes:
     """
     if operation not in PATHS:
         raise ValueError(f"etcd has no {operation!r}")
-    is_write = operation in ("put", "batch", "transact")
+    is_write = operation in WRITES
     parts = [framed(_KEY, key) + (framed(_VALUE, value) if is_write else b"") for key, value in items]
     if PATHS[operation] == TXN:
         body = b"".join(framed(_SUCCESS, framed(_REQUEST_PUT if is_write else _REQUEST_RANGE, part)) for part in parts)

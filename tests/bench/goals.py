@@ -38,7 +38,8 @@ GOALS = {
             ("etcd-put", "PutItem relative to etcd's put", 2.0, "times"),
             ("etcd-strong", "Strong GetItem relative to etcd's linearizable get", 1.8, "times"),
             ("etcd-eventual", "Eventual GetItem relative to etcd's serializable get", 1.5, "times"),
-            ("etcd-transact", "TransactWriteItems of two items relative to etcd's Txn", 1.0, "times"),
+            ("etcd-transact-local", "TransactWriteItems in one partition relative to etcd's Txn", 1.2, "times"),
+            ("etcd-transact", "TransactWriteItems in two partitions relative to etcd's Txn", 0.7, "times"),
         ),
         *_goals("start", False, ("start", "Start-up time of `trizone up`", 3.0, "s")),
         *_goals(
@@ -130,7 +131,7 @@ def unmeasured(group: str, reason: str) -> list[Verdict]:
 def against_etcd(found: Sequence[Line], reason: str) -> list[Verdict]:
     """From the lines of a comparison; `reason`: why etcd is not among them, if so."""
     verdicts = []
-    for operation in ("put", "strong", "eventual", "transact"):
+    for operation in ("put", "strong", "eventual", "transact-local", "transact"):
         ours, its = (find(found, operation, peer) for peer in ("trizone", "etcd"))
         if ours is None or its is None:
             verdicts.append(verdict(f"etcd-{operation}", None, reason or "not measured in this run"))

@@ -91,7 +91,7 @@ def repeated(page: str) -> list[str]:
     rates, large = _columns(page, "Operations/s"), _columns(page, "Phase")
     *first, last = rates["Trizone"][: len(COMPARED)]
     etcd = next(title for title in rates if title.startswith("etcd"))
-    operations = [name.replace(" 2", " (2 items)") for name in rates["Operations/s"]]
+    operations = [re.sub(" 2(.*)", r" (2\1 items)", name) for name in rates["Operations/s"]]
     phases = [re.sub(r"(.+), (.+)", r"\1 (\2)", phase[0].lower() + phase[1:]) for phase in large["Phase"]]
     return [
         f"{RATES} {', '.join(first)} and {last} per second ([method](docs/performance.md#figures)) |",

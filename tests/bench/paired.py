@@ -33,7 +33,7 @@ from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError
 from local.base.signals import StopRequests
 from runtime import compiled
 
-CHOICES = ("put", "strong", "eventual", "query", "update", "batch", "transact", "transact-get")
+CHOICES = ("put", "strong", "eventual", "query", "update", "batch", "transact", "transact-local", "transact-get")
 WARM_UP_S = 1
 # DynamoDB's default quota for one table.
 THROTTLED_UNITS = 40_000

@@ -17,7 +17,6 @@ from bench_requests import (
     ITEMS_OF_A_QUERY,
     OPERATIONS,
     QUERY_FILL,
-    TRANSACTIONS,
     VALUE_CHARACTERS,
     bodies,
     headers,
@@ -77,7 +76,7 @@ def test_requests_name_their_operation_and_are_whole(name: str) -> None:
     operation = OPERATIONS[name]
     requests = wire_requests(operation, 2000, "example")
     expected = {"query": 20, "query20": 20, "scan": 20, "batch": 80}.get(name, 2000)
-    if name in TRANSACTIONS:
+    if name.startswith("transact"):
         expected = len(pairs(2000))
         assert expected > 400
     assert len(set(requests)) == len(requests) == expected
@@ -88,7 +87,7 @@ def test_requests_name_their_operation_and_are_whole(name: str) -> None:
         parsed = json.loads(body)
         assert parsed.get("ConsistentRead") == (True if name == "strong" else None)
         tables = set(parsed["RequestItems"]) if name == "batch" else {parsed.get("TableName")}
-        if name in TRANSACTIONS:
+        if name.startswith("transact"):
             tables = {part["TableName"] for one in parsed["TransactItems"] for part in one.values()}
             assert len(parsed["TransactItems"]) == operation.items
         assert tables == {operation.table}

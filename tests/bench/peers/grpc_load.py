@@ -16,7 +16,7 @@ from pathlib import Path
 
 from bench_generators import SILENCE_S, CpuMeter, Load, Measured, started
 from bench_requests import VALUE_CHARACTERS, key_name, values
-from etcd_messages import PATHS, message
+from etcd_messages import PATHS, WRITES, message
 
 from local.base.errors import CommandError
 from local.base.signals import StopRequests
@@ -35,7 +35,7 @@ def read_h2load(output: str, log: str, load: Load, cpu_percent: Mapping[str, flo
     if requests is None or traffic is None or not latencies_ms:
         raise CommandError(f"h2load gave no result:\n{output}")
     succeeded, failed, errored = map(int, requests.groups())
-    values_read = 0 if load.operation.name in ("put", "transact") else load.operation.items
+    values_read = 0 if load.operation.name in WRITES else load.operation.items
     least = ANSWER_BYTES_MIN + values_read * VALUE_CHARACTERS
     if int(traffic[1]) < succeeded * least:
         raise CommandError(f"etcd answered {succeeded} calls with {traffic[1]} bytes: some were errors")
