@@ -6,8 +6,8 @@ The node implements them, and the simulation has in-memory versions.
 from __future__ import annotations
 
 import enum
-from collections.abc import Callable, Iterator
-from typing import Protocol
+from collections.abc import Callable, Iterable, Iterator
+from typing import NamedTuple, Protocol
 
 from replication.messages import Message
 
@@ -23,6 +23,40 @@ class Family(enum.IntEnum):
     OUTBOX = 3
     # Stream records. They are appended at one end and trimmed at the other, so they are compacted separately.
     HISTORY = 4
+
+
+class Miss(NamedTuple):
+    """A key that is not in memory. If `end` is set, the miss is the range [key, end) that a scan has left to read."""
+
+    family: Family
+    key: bytes
+    end: bytes = b""
+    backward: bool = False
+
+    @property
+    def position(self) -> bytes:
+        """The key at which the scan continues."""
+        return self.end if self.backward else self.key
+
+
+class NotCached(Exception):
+    """A read would have to wait for the disk. Pass `misses`, its only argument, to `Store.load`, and read again."""
+
+    @property
+    def misses(self) -> list[Miss]:
+        misses: list[Miss] = self.args[0]
+        return misses
+
+
+def misses_of(get_cached: Callable[[bytes], object], keys: Iterable[bytes]) -> list[Miss]:
+    """Try to read all of `keys`, and return the misses, so that they can be loaded in parallel."""
+    misses = []
+    for key in keys:
+        try:
+            get_cached(key)
+        except NotCached as error:
+            misses += error.misses
+    return misses
 
 
 class StoreReader(Protocol):
@@ -49,6 +83,21 @@ class Store(StoreReader, Protocol):
     `put`, `delete` and `delete_range` add to the batch, and reads see their effects only after `write_batch`. Written
     data survives a crash of the process. It survives a power failure only after the next `sync`.
     """
+
+    def get_cached(self, family: Family, key: bytes) -> bytes | None:
+        """Like `get`, but raises NotCached instead of waiting for the disk."""
+        ...
+
+    def scan_cached(self, family: Family, start: bytes, end: bytes, backward: bool) -> Iterator[tuple[bytes, bytes]]:
+        """Like `scan` or `scan_back`, but the call or its iterator raises NotCached instead of waiting for the disk."""
+        ...
+
+    def load(self, misses: list[Miss]) -> None:
+        """Read from disk, so that the reads that missed get further. This blocks, so call it in a thread.
+
+        Read errors are not raised here. The repeated read raises them.
+        """
+        ...
 
     def freeze(self, family: Family) -> FrozenScan:
         """Return a function that scans the family as it is now. Holding the function pins the memtable and files."""

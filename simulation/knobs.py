@@ -183,6 +183,9 @@ class Knobs:
     disk_bytes: int = 1 << 40
     # Whether disks and machines fail independently, so that groups may lose writes or stop permanently.
     may_lose: bool = False
+    # The longest time that a disk read takes, and how long its rows then stay cached. With 0, all rows are cached.
+    disk_read_s: float = 0.0
+    cached_ms: int = 0
     # One of AIMS, or empty.
     aimed_at: str = ""
 
@@ -416,8 +419,18 @@ def with_expiry(drawn: Knobs, randomness: random.Random) -> Knobs:
 
 
 def with_operators(drawn: Knobs, seed: int, splits: bool | None = None) -> Knobs:
-    """Add the seed's node changes, encryption and splits to `drawn`."""
+    """Add the seed's node changes, encryption, splits and cache misses to `drawn`."""
+    drawn = with_cache_misses(drawn, seed)
     return with_splits(with_encryption(with_node_changes(drawn, seed), seed), seed, splits)
+
+
+def with_cache_misses(drawn: Knobs, seed: int) -> Knobs:
+    """Make rows drop out of the cache in a third of the seeds, so that requests keep waiting for disk reads."""
+    draw = random.Random(f"{seed}/cache misses")
+    if draw.random() >= 1 / 3:
+        return drawn
+    disk_read_s = draw.choice((0.002, 0.02, 0.1))
+    return replace(drawn, disk_read_s=disk_read_s, cached_ms=int(disk_read_s * draw.choice((20_000, 100_000))))
 
 
 def with_encryption(drawn: Knobs, seed: int) -> Knobs:

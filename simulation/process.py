@@ -28,6 +28,7 @@ from node.process.grpc_service import transfer_all
 from node.sessions.router import RouterSession
 from node.storage.errors import StoreError
 from node.storage.identity import DataMismatch, claim, identity_in
+from node.storage.recent_loads import RecentLoads
 from replication.log import marks as rebuild
 from replication.messages import PeerMessage
 from runtime.root_key import RootKey
@@ -77,6 +78,8 @@ class Process(Incarnation):
         # Steps of store rewrites with a new key, counted by simulation.services.
         self.rewrite_steps = 0
         keys = StoreKeys(machine.keys_file, RootKey(machine.root_key_file, machine.key_randomness.randbytes))
+        if machine.knobs.cached_ms:
+            machine.store.cached = RecentLoads(machine.clock.wall_ms, machine.knobs.cached_ms)
         raw: Any = machine.store
         if machine.knobs.encryption is not Encryption.NONE:
             raw = WatchedStore(raw, partial(machine.checks.plaintext.check_pair, f"{self.node_id} writes"))
@@ -217,6 +220,9 @@ class Process(Incarnation):
         """Simulate a thread by running `work` after a delay of `compute_s`."""
         self.later(self.machine.compute_s, lambda: ended(outcome_of(work)))
 
+    def read_in_thread(self, work: Callable[[], object], ended: Callable[[object], None]) -> None:
+        self.later(self._randomness.uniform(*self.machine.disk_read_s), lambda: ended(outcome_of(work)))
+
 
 def _automatic_splits(knobs: Knobs) -> dict[str, Any]:
     if not knobs.automatic_split_bytes:
@@ -269,6 +275,8 @@ class Machine:
         self.next_sync_fails = False
         # The duration of work that a real node does in a thread.
         self.compute_s = 0.02
+        # The shortest and the longest duration of a disk read.
+        self.disk_read_s = (0.0, knobs.disk_read_s)
         self.slow_syncs_until = 0.0
         self.crashes = 0
         self.on_start: list[Callable[[Process], None]] = []

@@ -20,6 +20,7 @@ from node.evaluation.writes import Decision
 from node.hosting.replica import Replica
 from node.leader.admission import NodeWrites
 from node.machine.state import PartitionState
+from node.reads.disk_reads import DiskReads
 from node.reads.range_slices import RangeSlices
 from node.sessions.router import RouterSession, Rows
 from node.storage.in_memory import MemoryStore
@@ -134,6 +135,9 @@ class Partition:
     def on_leadership_lost(self, callback: Callable[[], None]) -> None:
         self._leadership_lost = callback
 
+    def gate_applies(self, _last_ready_index: Callable[[], int]) -> None:
+        """Do nothing, because this replica is never a follower."""
+
     def _lead(self) -> None:
         """Start a new term, with a new leader that has its own clock and loads the stored state."""
         self.term += 1
@@ -141,11 +145,13 @@ class Partition:
         self.clock = HybridClock(now)
         self.state = PartitionState(self._store, self.group_id, self.clock, self._shared)
         self.state.births = self
+        disk_reads = DiskReads(self._store.load, compute_at_once, lambda _: None, self._seconds)
         self.replica = Replica(
             cast("RaftReplica", self),
             self.state,
             self.clock,
-            RangeSlices(lambda: None, self._seconds, compute_at_once),
+            RangeSlices(lambda: None, self._seconds, compute_at_once, disk_reads.load),
+            disk_reads,
             1000,
             cast("Any", self._cluster),
             now.wall_ms,

@@ -636,18 +636,20 @@ class NodeHello(_message.Message):
     def __init__(self, node_id: _Optional[str] = ..., az: _Optional[str] = ..., cluster_id: _Optional[str] = ..., level: _Optional[int] = ...) -> None: ...
 
 class NodeFrame(_message.Message):
-    __slots__ = ("hello", "results", "catalog", "leaders", "hybrid_time")
+    __slots__ = ("hello", "results", "catalog", "leaders", "hybrid_time", "waiting_for_disk")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     RESULTS_FIELD_NUMBER: _ClassVar[int]
     CATALOG_FIELD_NUMBER: _ClassVar[int]
     LEADERS_FIELD_NUMBER: _ClassVar[int]
     HYBRID_TIME_FIELD_NUMBER: _ClassVar[int]
+    WAITING_FOR_DISK_FIELD_NUMBER: _ClassVar[int]
     hello: NodeHello
     results: _containers.RepeatedCompositeFieldContainer[Result]
     catalog: _catalog_pb2.Catalog
     leaders: _containers.RepeatedCompositeFieldContainer[PartitionLeader]
     hybrid_time: int
-    def __init__(self, hello: _Optional[_Union[NodeHello, _Mapping]] = ..., results: _Optional[_Iterable[_Union[Result, _Mapping]]] = ..., catalog: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ..., leaders: _Optional[_Iterable[_Union[PartitionLeader, _Mapping]]] = ..., hybrid_time: _Optional[int] = ...) -> None: ...
+    waiting_for_disk: int
+    def __init__(self, hello: _Optional[_Union[NodeHello, _Mapping]] = ..., results: _Optional[_Iterable[_Union[Result, _Mapping]]] = ..., catalog: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ..., leaders: _Optional[_Iterable[_Union[PartitionLeader, _Mapping]]] = ..., hybrid_time: _Optional[int] = ..., waiting_for_disk: _Optional[int] = ...) -> None: ...
 
 class StatusRequest(_message.Message):
     __slots__ = ("with_settings", "hurry")

@@ -72,6 +72,8 @@ SKIPPED_PARTITION_IDS_LEVEL = 10
 
 # Vector indexes: their definitions, entries and searches.
 VECTORS_LEVEL = 11
+# Nodes tell routers how many operations wait for a disk read.
+DISK_WAITS_LEVEL = 11
 
 # The level that each CatalogCommand requires. An older catalog replica would ignore an unknown command and diverge.
 # `set_level` requires none, because it is proposed only when every process supports the new level.

@@ -47,8 +47,12 @@ class Loop(Protocol):
         """Run `work` in the named thread, then call `ended` on the event loop with its result or exception."""
         ...
 
+    def read_in_thread(self, work: Callable[[], object], ended: Callable[[object], None]) -> None:
+        """Like `compute_in_thread`, but `work` uses the store, and gets a thread that has nothing else to do."""
+        ...
 
-# Loop.compute_in_thread for one thread.
+
+# Loop.compute_in_thread for one thread, or Loop.read_in_thread.
 Compute = Callable[[Callable[[], object], Callable[[object], None]], None]
 
 

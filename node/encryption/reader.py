@@ -70,14 +70,17 @@ class DecryptingReader:
         return cipher
 
     def get(self, family: Family, key: bytes) -> bytes | None:
+        return self._get_with(self._get, family, key)
+
+    def _get_with(self, get: Callable[[Family, bytes], bytes | None], family: Family, key: bytes) -> bytes | None:
         cipher = self.cipher
         area = None if cipher is None else self._area_at(self.areas, family, key)
         if cipher is None or area is None:
-            return self._get(family, key)
+            return get(family, key)
         is_done = key < area.done_to
         if is_done and (end := partition_key_end(area.layout, key)) >= 0:
             key = hidden_key(key, end)
-        stored = self._get(family, key)
+        stored = get(family, key)
         if stored is None or not (is_done or is_encrypted(stored)):
             return stored
         try:

@@ -10,17 +10,18 @@ Invariant: the record of an encrypted area (node.encryption.areas) is written in
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from node.encryption.areas import END, FAMILY_NAMES, NOT_STARTED, RECORDS_START, WHOLE_FAMILIES, Area, range_of
 from node.encryption.keys import StoreKeys, keys_in
-from node.encryption.reader import DecryptingReader
+from node.encryption.reader import DecryptingReader, Pairs
 from node.encryption.rows import RowCipher, hidden_key, partition_key_end
 from node.machine.entries import calls_for_encryption
 from node.storage import keyspace
 from replication.log.records import payload_start
-from replication.ports import Family, FrozenScan, Store, StoreReader
+from replication.ports import Family, FrozenScan, Miss, Store, StoreReader
 from runtime.root_key import RootKey
 
 _DATA: Final = Family.DATA
@@ -44,6 +45,7 @@ class EncryptedStore(DecryptingReader):
     def __init__(self, inner: Store, keys: StoreKeys, cache_bytes: int = 1 << 20) -> None:
         super().__init__(inner, keys, cache_bytes)
         self._inner = inner
+        self._get_cached = inner.get_cached
         self._put = inner.put
         self._write_batch = inner.write_batch
         # The areas as they will be after the current batch. `_changed` names the areas that the batch changes.
@@ -62,6 +64,18 @@ class EncryptedStore(DecryptingReader):
             self.rewrite_all()
 
     # ------------------------------------------------------------------ replication.ports.Store
+    def get_cached(self, family: Family, key: bytes) -> bytes | None:
+        return self._get_with(self._get_cached, family, key)
+
+    def scan_cached(self, family: Family, start: bytes, end: bytes, backward: bool) -> Pairs:
+        if self.cipher is None:
+            return self._inner.scan_cached(family, start, end, backward)
+        return self._scan(self.cipher, partial(self._inner.scan_cached, backward=backward), family, start, end)
+
+    def load(self, misses: list[Miss]) -> None:
+        """Misses come from the inner store, so their keys are already in their stored form."""
+        self._inner.load(misses)
+
     def freeze(self, family: Family) -> FrozenScan:
         return self.frozen(family, self._inner.freeze(family))
 

@@ -20,6 +20,7 @@ import math
 import struct
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from itertools import islice
 from typing import Final, Protocol
 
 import orjson
@@ -34,6 +35,7 @@ from node.evaluation.cost import INLINE_WORK_MAX, expression_work, json_work
 from node.machine.history import History
 from node.machine.lineage import Lineage
 from node.storage import keyspace
+from replication.ports import NotCached, misses_of
 from wire import data_pb2
 
 # A work unit is about half a microsecond, which is the cost of copying one entry without decoding it.
@@ -47,6 +49,8 @@ _FILTER: Final = "FilterExpression"
 # A record starts with its item's size, and a local index entry with the size of the projected item.
 _SIZE: Final = struct.Struct(">I")
 _NO_ENTRY: Final = (b"", b"")
+# If an item of a local index is not cached, the items of this many further entries are loaded with it.
+_POINTERS_AHEAD: Final = 64
 
 
 class Rows(Protocol):
@@ -56,9 +60,9 @@ class Rows(Protocol):
     history: History
     lineage: Lineage
 
-    def get(self, logical_key: bytes) -> bytes | None: ...
+    def get_cached(self, logical_key: bytes) -> bytes | None: ...
 
-    def scan(self, start: bytes, end: bytes, *, backward: bool = False) -> Iterator[tuple[bytes, bytes]]:
+    def scan_cached(self, start: bytes, end: bytes, *, backward: bool = False) -> Iterator[tuple[bytes, bytes]]:
         """Yield the rows with logical keys in [start, end). Yielded keys include keyspace.PREFIX_BYTES of prefix."""
         ...
 
@@ -125,6 +129,7 @@ class RangeReader:
             or bool(self._vector_dimensions)
             or (self._keeps_items and (self._projection is not None or bool(self._projected)))
         )
+        self._reads_items = self._decodes or self._keeps_items or self._fetches
         # Records that wait for `evaluate`, in order.
         self._deferred: list[bytes] = []
         self._deferred_bytes = 0
@@ -135,7 +140,6 @@ class RangeReader:
         # How much counting vectors as packed floats changes `_bytes_read`. It does not affect where the page ends.
         self._packing_bytes = 0
         self._fetched_units = 0
-        self._last_value = b""
         # The record whose key ends the page. `evaluate` extracts the key and clears this.
         self._last_record = b""
         self._last_key = b""
@@ -153,12 +157,13 @@ class RangeReader:
     def step(self, units: int, until_s: float = math.inf) -> int:
         """Read at least one entry, and continue for about `units` of work or until `until_s`. Return the units used.
 
-        Raises TableGone, or ValidationException if the filter is invalid for an item.
+        Raises TableGone, or ValidationException if the filter is invalid for an item. After NotCached, the entries
+        that were read so far are kept, and the next step continues behind them.
         """
         dropped = self._rows.dropped_tables
         if dropped and (self._table_id in dropped or self._entries_id in dropped):
             raise TableGone
-        entries = self._rows.scan(self._start, self._end, backward=self._backward)
+        entries = self._rows.scan_cached(self._start, self._end, backward=self._backward)
         if self._decodes or self._has_pointers:
             return self._step_evaluating(entries, units, until_s)
         return self._step_copying(entries, units)
@@ -169,48 +174,50 @@ class RangeReader:
         keeps_items = self._keeps_items
         entries_max = max(1, min(units, self._limit - self._scanned) if self._limit else units)
         evaluated, entry = 0, _NO_ENTRY
-        for entry in entries:
-            record = entry[1]
-            bytes_read += size_of(record)[0]
-            if keeps_items:
-                items.append(record[RECORD_HEAD_BYTES:])
-            evaluated += 1
-            if evaluated == entries_max or bytes_read >= bytes_max:
-                break
-        else:
-            self.is_done = True
-        self._bytes_read = bytes_read
-        self._scanned += evaluated
-        self._count += evaluated
-        self._slice_ended(entry)
+        try:
+            for entry in entries:
+                record = entry[1]
+                bytes_read += size_of(record)[0]
+                if keeps_items:
+                    items.append(record[RECORD_HEAD_BYTES:])
+                evaluated += 1
+                if evaluated == entries_max or bytes_read >= bytes_max:
+                    break
+            else:
+                self.is_done = True
+        finally:
+            self._bytes_read = bytes_read
+            self._scanned += evaluated
+            self._count += evaluated
+            self._slice_ended(*entry)
         return _UNITS_PER_SLICE + evaluated
 
     def _step_evaluating(self, entries: Iterator[tuple[bytes, bytes]], units: int, until_s: float) -> int:
         """Run a slice in which each entry is evaluated: it points from a local index to an item, or must be decoded."""
-        size_of, entry, taken, monotonic = _SIZE.unpack_from, _NO_ENTRY, _UNITS_PER_SLICE, self._monotonic
-        for entry in entries:
-            value = entry[1]
-            self._bytes_read += size_of(value)[0]
-            self._scanned += 1
-            taken += self._evaluate_entry(value)
-            if (
-                taken >= units
-                or self._reached_limit()
-                or monotonic() >= until_s
-                or self._deferred_bytes >= PAGE_BYTES_MAX
-            ):
-                break
-        else:
-            self.is_done = True
-        self._slice_ended(entry)
+        size_of, last, taken, monotonic = _SIZE.unpack_from, _NO_ENTRY, _UNITS_PER_SLICE, self._monotonic
+        try:
+            for key, value in entries:
+                bytes_read, scanned = self._bytes_read + size_of(value)[0], self._scanned + 1
+                fills_page = bytes_read >= self._bytes_max or scanned == self._limit
+                # Follow the pointer before the entry is counted, because the item may not be cached.
+                needs_item = self._has_pointers and (self._reads_items or fills_page)
+                record = self._item_of(value, entries) if needs_item else value
+                self._bytes_read, self._scanned, last = bytes_read, scanned, (key, record)
+                taken += self._evaluate_entry(record)
+                if taken >= units or fills_page or monotonic() >= until_s or self._deferred_bytes >= PAGE_BYTES_MAX:
+                    break
+            else:
+                self.is_done = True
+        finally:
+            self._slice_ended(*last)
         return taken
 
-    def _evaluate_entry(self, value: bytes) -> int:
+    def _evaluate_entry(self, record: bytes) -> int:
         """Filter one entry and add it to the page, or defer it to `evaluate`. Return the work units used."""
-        if not (self._decodes or self._keeps_items or self._fetches):
+        if not self._reads_items:
             self._count += 1
             return 1
-        record, taken = self._record_of(value), _UNITS_PER_POINTER
+        taken = _UNITS_PER_POINTER
         if self._fetches:
             self._fetched_units += -(-record_size(record) // _FETCHED_UNIT_BYTES)
         if not self._decodes:
@@ -227,6 +234,10 @@ class RangeReader:
 
     def _needs_thread(self, record: bytes) -> bool:
         return self._passes * len(record) > INLINE_WORK_MAX and self._passes * json_work(record) > INLINE_WORK_MAX
+
+    @property
+    def has_entries(self) -> bool:
+        return self._scanned > 0
 
     @property
     def is_expensive(self) -> bool:
@@ -264,32 +275,39 @@ class RangeReader:
             return encode_item(project(self._projection, shown, self._bindings))
         return encode_item(shown) if self._projected else record_json(record)
 
-    def _record_of(self, value: bytes) -> bytes:
-        """Return the item record for an entry, following the pointer if it is a local index entry."""
-        if not self._has_pointers:
-            return value
-        record = self._rows.get(keyspace.item_key(self._table_id, value[_SIZE.size :]))
+    def _item_of(self, pointer: bytes, following: Iterator[tuple[bytes, bytes]]) -> bytes:
+        """Return the record that a local index entry points to. A miss includes the items of the next entries."""
+        try:
+            record = self._follow(pointer)
+        except NotCached as error:
+            count = min(_POINTERS_AHEAD, self._limit - self._scanned - 1) if self._limit else _POINTERS_AHEAD
+            try:
+                for _, later in islice(following, count if self._reads_items else 0):
+                    error.misses.extend(misses_of(self._follow, [later]))
+            except NotCached as end:
+                error.misses.extend(end.misses)
+            raise
         # An index entry and its item are written in one batch, so a missing item means that the store is corrupt.
         if record is None:
             raise LookupError(f"index {self._entries_id} points to an item that is missing from table {self._table_id}")
         return record
 
-    def _reached_limit(self) -> bool:
-        return self._bytes_read >= self._bytes_max or self._scanned == self._limit != 0
+    def _follow(self, pointer: bytes) -> bytes | None:
+        return self._rows.get_cached(keyspace.item_key(self._table_id, pointer[_SIZE.size :]))
 
-    def _slice_ended(self, last_entry: tuple[bytes, bytes]) -> None:
+    def _slice_ended(self, last_key: bytes, last_record: bytes) -> None:
         """Save the position for the next slice, and finish the page if it has reached a limit."""
-        if last_entry is not _NO_ENTRY:
-            position = last_entry[0][keyspace.PREFIX_BYTES :]
-            self._last_value = last_entry[1]
-            if self._backward:
-                self._end = position
-            else:
-                self._start = position + b"\x00"
-        if not self.is_done and self._reached_limit():
+        if not last_key:
+            return
+        position = last_key[keyspace.PREFIX_BYTES :]
+        if self._backward:
+            self._end = position
+        else:
+            self._start = position + b"\x00"
+        if self._bytes_read >= self._bytes_max or self._scanned == self._limit:
             self.is_done = True
             if self._start < self._end:
-                self._last_record = self._record_of(self._last_value)
+                self._last_record = last_record
 
     # ------------------------------------------------------------------ the result
     def page(self) -> Page:

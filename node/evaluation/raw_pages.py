@@ -30,7 +30,7 @@ def read_base_page(rows: Rows, stream_id: int, request: data_pb2.BaseRead) -> da
     if stream.snapshot is not None and time >= request.time_min:
         pairs = stream.snapshot(*rows.lineage.clamp(start, end))
     elif not request.needs_snapshot and rows.history.written_time >= request.time_min:
-        pairs, time = rows.scan(start, end), rows.history.written_time
+        pairs, time = rows.scan_cached(start, end), rows.history.written_time
     else:
         return None
     keys, items, size_bytes = [], [], 0
@@ -67,5 +67,5 @@ def _range_after(table_id: int, key: bytes) -> tuple[bytes, bytes]:
 
 
 def _rows_after(rows: Rows, table_id: int, after: bytes) -> Iterator[tuple[bytes, int, bytes]]:
-    for key, value in rows.scan(*_range_after(table_id, after)):
+    for key, value in rows.scan_cached(*_range_after(table_id, after)):
         yield key[keyspace.ITEM_HEAD_BYTES :], table_id, value

@@ -51,13 +51,18 @@ class SearchReader:
         self.is_done = False
         self.is_expensive = False
 
+    @property
+    def has_entries(self) -> bool:
+        return bool(self._entries)
+
     def step(self, units: int, _until_s: float = math.inf) -> int:
-        """Gather entries for about `units` of work, and return the units used. Raises TableGone."""
+        """Gather entries for about `units` of work, and return the units used. Raises TableGone and NotCached."""
         if self._index_id in self._rows.dropped_tables:
             raise TableGone
         taken, now_s = _UNITS_PER_ENTRY, self._monotonic()
         until_s = now_s + min(_SLICE_S_MAX, _WAIT_SHARE * (now_s - self._paused_at_s))
-        for key, value in self._rows.scan(self._start, self._end):
+        for key, value in self._rows.scan_cached(self._start, self._end):
+            self._start = key[keyspace.PREFIX_BYTES :] + b"\x00"
             self._entries.append(value)
             self._stored_bytes += len(value)
             self._bytes_read += record_size(value)
@@ -66,7 +71,7 @@ class SearchReader:
                 self._last_key = key[keyspace.ITEM_HEAD_BYTES :]
                 break
             if taken >= units and (now_s := self._monotonic()) >= until_s:
-                self._start, self._paused_at_s = key[keyspace.PREFIX_BYTES :] + b"\x00", now_s
+                self._paused_at_s = now_s
                 return taken
         self.is_done, self.is_expensive = True, bool(self._entries)
         return taken

@@ -26,7 +26,7 @@ def read_page(stream: StreamRecords | None, query: data_pb2.StreamRead) -> data_
         return page
     first, until, end = query.position, query.until, shard.end
     changes_left, bytes_left = min(query.limit, STREAM_RECORDS_MAX), STREAM_PAGE_BYTES_MAX
-    for position, changes, row in stream.rows_from(max(first, shard.start)):
+    for position, changes, row in stream.rows_from(max(first, shard.start), cached=True):
         if end and position > end:
             break
         if changes_left <= 0 or bytes_left <= 0 or (until and position > until):

@@ -31,6 +31,9 @@ class FaultyStore:
         self.get = store.get
         self.scan = store.scan
         self.scan_back = store.scan_back
+        self.get_cached = store.get_cached
+        self.scan_cached = store.scan_cached
+        self.load = store.load
         self.freeze = store.freeze
         self.put = store.put
         self.delete = store.delete

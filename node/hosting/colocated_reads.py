@@ -2,7 +2,7 @@
 
 It runs between two turns, when the store shows all partitions at the same instant. Invariant: the items are read first
 and leadership is confirmed afterwards, which proves that this node led all the partitions at that instant. If a read
-cannot be proved current, it gets TRANSACTION_CONFLICT, and the router falls back to the two-round protocol.
+cannot be proved current or needs the disk, it gets TRANSACTION_CONFLICT, and the router falls back to two rounds.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from node.evaluation.writes import OK
 from node.hosting.replica import Replica
 from node.sessions.router import RouterSession
 from node.storage import keyspace
+from replication.ports import NotCached
 from runtime.memory import LARGE_BYTES_MIN
 from wire import data_pb2
 
@@ -41,7 +42,7 @@ class ColocatedReads:
         self._responses.append((operation.id, answer.SerializeToString()))
 
     def _settled_item(self, partition: int, table_id: int, item_key: bytes) -> bytes | None:
-        """Return the item's record, empty if there is no item, or None if the stored value may be stale."""
+        """Return the item's record, empty if there is no item, or None if it may be stale or is not cached."""
         replica = self._replicas.get(partition)
         if replica is None or replica.leadership is None or table_id in replica.state.dropped_tables:
             return None
@@ -49,7 +50,10 @@ class ColocatedReads:
         if replica.state.lineage.has_moved(item_key) or not replica.leadership.is_settled(key):
             return None
         self._partitions.add(partition)
-        return replica.state.get(key) or b""
+        try:
+            return replica.state.get_cached(key) or b""
+        except NotCached:
+            return None
 
     def confirm(self) -> set[int]:
         """Start the read barriers that release the responses. Returns the partitions that may need a read round."""

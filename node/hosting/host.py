@@ -25,6 +25,7 @@ from node.hosting.routers import Routers
 from node.hosting.turn_scheduler import Turns
 from node.indexing.partition_map import CatalogCluster
 from node.leader.admission import NodeWrites
+from node.reads.disk_reads import DiskReads
 from node.reads.range_slices import RangeSlices
 from node.sessions.router import RouterSession
 from replication.batching.heartbeats import ALL_GROUPS
@@ -70,10 +71,12 @@ class NodeHost:
         self._loop = loop
         self._monotonic = clock.monotonic
         self.stop_process = stop_process
+        self.disk_reads = DiskReads(store.load, self._read_in_thread, loop.call_soon, clock.monotonic)
         self._range_slices = RangeSlices(
             lambda: loop.call_soon(self._read_ranges),
             clock.monotonic,
             partial(self._compute, "reads"),
+            self.disk_reads.load,
             settings.pages_max,
         )
         cluster = self._cluster = CatalogCluster(
@@ -93,6 +96,7 @@ class NodeHost:
             hybrid_clock=self.hybrid_clock,
             randomness=randomness,
             range_slices=self._range_slices,
+            disk_reads=self.disk_reads,
             compute=partial(self._compute, "writes"),
             cluster=cluster,
             writes=self.memory,
@@ -312,6 +316,10 @@ class NodeHost:
 
     def _compute(self, thread: str, work: Callable[[], object], ended: Callable[[object], None]) -> None:
         self._loop.compute_in_thread(thread, work, partial(self._computed, ended))
+
+    @stops_process
+    def _read_in_thread(self, work: Callable[[], object], ended: Callable[[object], None]) -> None:
+        self._loop.read_in_thread(work, partial(self._computed, ended))
 
     @stops_process
     def _computed(self, ended: Callable[[object], None], result: object) -> None:

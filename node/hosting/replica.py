@@ -19,7 +19,9 @@ from node.leader.proposals import EntryCallback
 from node.leader.reads import read_when_confirmed
 from node.leader.transfer import Transfer
 from node.machine.state import PartitionState
+from node.reads.disk_reads import DiskReads
 from node.reads.eventual import EventualReads
+from node.reads.old_items import ApplyGate
 from node.reads.range_slices import RangeSlices
 from node.sessions.expiry import ExpiryDone, ExpirySession
 from node.sessions.partner import PartnerSession
@@ -38,6 +40,7 @@ class Replica:
         state: PartitionState,
         hybrid_clock: HybridClock,
         range_slices: RangeSlices,
+        disk_reads: DiskReads,
         proposals_in_flight_max: int,
         cluster: ClusterView,
         wall_ms: Callable[[], int],
@@ -53,6 +56,7 @@ class Replica:
         self.transfer = Transfer(group)
         self._hybrid_clock = hybrid_clock
         self._range_slices = range_slices
+        self._disk_reads = disk_reads
         self._cluster = cluster
         self._wall_ms = wall_ms
         self._writes = WriteQueue(proposals_in_flight_max, node_writes)
@@ -63,7 +67,7 @@ class Replica:
         self._incoming_feeds = IncomingFeeds(group, state, cluster, self.propose_own)
         # These responses outlive the leadership, because their writes are already committed.
         self._index_responses = HeldResponses()
-        self.eventual_reads = EventualReads(group, state, self._incoming_feeds, range_slices)
+        self.eventual_reads = EventualReads(group, state, self._incoming_feeds, range_slices, disk_reads)
         self._leader_parts = LeaderParts(
             group=group,
             state=state,
@@ -76,10 +80,12 @@ class Replica:
             respond_when_indexed=self._respond_when_indexed,
             statistics=statistics,
             compute=compute,
+            disk_reads=disk_reads,
             wake=wake,
         )
         self.on_ready_to_lead: Callable[[], None] = lambda: None
         group.on_leadership_lost(self._end_leadership)
+        group.gate_applies(ApplyGate(group, state, disk_reads, wake).last_ready_index)
 
     # ------------------------------------------------------------------ arrivals
     def arrive(self, session: RouterSession, operation: data_pb2.Operation, kind: int) -> bool:
@@ -266,7 +272,7 @@ class Replica:
 
     def _read_arrived(self) -> None:
         reads, self._reads = self._reads, []
-        read_when_confirmed(self.group, self.state, self._range_slices, reads, self._respond_to_watch)
+        read_when_confirmed(self.group, self.state, self._range_slices, self._disk_reads, reads, self._respond_to_watch)
 
     def advance(self, now: float, *, is_busy: bool) -> bool:
         """Tick the Raft group, apply committed entries and send appends. Return True if another turn is needed."""

@@ -22,6 +22,7 @@ from node.indexing.partition_map import ClusterView
 from node.leader.admission import NodeWrites
 from node.machine.catalog import CatalogPartitionState
 from node.machine.state import PartitionState
+from node.reads.disk_reads import DiskReads
 from node.reads.range_slices import RangeSlices
 from node.storage.shared_prefixes import SharedPrefixes
 from replication.group import ReplicaParts
@@ -59,6 +60,7 @@ class NodeParts:
     hybrid_clock: HybridClock
     randomness: random.Random
     range_slices: RangeSlices
+    disk_reads: DiskReads
     compute: Compute
     cluster: ClusterView
     writes: NodeWrites
@@ -136,6 +138,7 @@ class Replicas(dict[int, Replica]):
             state,
             parts.hybrid_clock,
             parts.range_slices,
+            parts.disk_reads,
             settings.proposals_in_flight_max,
             parts.cluster,
             parts.clock.wall_ms,

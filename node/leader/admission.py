@@ -8,7 +8,9 @@ write that times out after it was proposed has an unknown outcome.
 
 from __future__ import annotations
 
+from bisect import insort_left
 from collections import deque
+from operator import attrgetter
 from typing import Final
 
 from node.indexing.pace import IndexPace
@@ -49,6 +51,14 @@ class WriteGroup:
         self.is_large = is_large
         # Urgent writes ignore the limits on bytes in flight, because other writes are waiting for their locks.
         self.is_urgent = is_urgent
+
+
+# Writes with the same table id and key, or without a key the same request id, are evaluated in the order of arrival.
+OrderKey = tuple[int, bytes]
+
+
+def order_key(operation: data_pb2.Operation) -> OrderKey:
+    return operation.table_id, operation.key or operation.request_id
 
 
 class NodeWrites(MemoryBudget):
@@ -110,6 +120,9 @@ class WriteQueue:
         self._is_paused = False
         # The number of writes in the four queues above. It is cached because every turn of every replica checks it.
         self._waiting = 0
+        # Writes that wait for a disk read, each followed by the later writes that must not overtake it, such as its
+        # retries. All other writes go ahead.
+        self.parked: dict[OrderKey, list[WriteGroup]] = {}
         # The number and the bytes of accepted writes that are still queued or uncommitted.
         self.operations = 0
         self.held_bytes = 0
@@ -232,14 +245,14 @@ class WriteQueue:
         return None
 
     def put_back(self, batch: WriteGroup, position: int) -> None:
-        """Return the writes of `batch` from `position` on to the front of their queue."""
+        """Return the writes of `batch` from `position` on to their queue, ahead of all that are not older."""
         rest = batch.writes[position:]
         self._waiting += len(rest)
         if batch.is_urgent:
             self._urgent = rest + self._urgent
         elif rest:
             lane = self._large if batch.is_large else self._small
-            lane.old.appendleft(WriteGroup(batch.since, rest, batch.is_large))
+            insort_left(lane.old, WriteGroup(batch.since, rest, batch.is_large), key=attrgetter("since"))
 
     def defer(self, batch: WriteGroup, position: int) -> None:
         """Requeue `batch` from `position` on and pause until `resume`. The write at `position` then goes first."""
@@ -251,7 +264,26 @@ class WriteQueue:
     def resume(self) -> None:
         self._is_paused = False
 
+    def park(self, batch: WriteGroup, position: int) -> None:
+        """Set the write at `position` aside until `unpark` is called with its `order_key`."""
+        session, operation, _ = write = batch.writes[position]
+        session.waiting_for_disk += 1
+        alone = WriteGroup(batch.since, [write], batch.is_large, batch.is_urgent)
+        self.parked.setdefault(order_key(operation), []).append(alone)
+
+    def unpark(self, key: OrderKey) -> None:
+        """Return parked writes to their queues. The time that they were parked counts as waiting."""
+        for group in reversed(self.parked.pop(key, [])):
+            session, _, _ = group.writes[0]
+            session.waiting_for_disk -= 1
+            self.put_back(group, 0)
+
+    def unpark_all(self) -> None:
+        for key in list(self.parked):
+            self.unpark(key)
+
     def clear(self) -> list[QueuedOperation]:
+        self.unpark_all()
         writes = self._urgent + self._small.clear() + self._large.clear()
         if self._deferred is not None:
             writes = self._deferred.writes + writes

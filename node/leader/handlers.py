@@ -2,7 +2,8 @@
 
 node.leader.leadership calls a handler for each write, in order. Write handlers read no clock, send no response and do
 not write to the store. A feature with its own operations adds a module with its handlers, and lists them in HANDLERS.
-Invariant: every step that can fail or be deferred (node.leader.evaluator) runs before the log entry is modified.
+Invariant: every step that can fail, be deferred (node.leader.evaluator) or raise NotCached runs before the log entry is
+modified.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from node.leader.write_context import OperationHandler, WriteContext, add_effect
 from node.machine.requests import REQUEST_ID_BYTES
 from node.sessions.router import RouterSession
 from node.storage import keyspace
+from replication.ports import NotCached
 from wire import catalog_pb2, data_pb2
 
 
@@ -66,6 +68,7 @@ def handle_item_write(
         item = decision.item
     elif not depends_on_item(operation):
         item = operation.item if operation.kind == data_pb2.PUT else None
+        context.require_old_image(table_id, key)
     elif operation.flags == data_pb2.MEASURE and operation.kind == data_pb2.PUT and not operation.expressions:
         item, decision = operation.item, measure_put(pending.newest(key))
     else:
@@ -75,9 +78,9 @@ def handle_item_write(
             return
         item = decision.item
     if item is None:
+        _charge_old_images(context, proposal, table_id, [key])
         mutation = proposal.mutations.add(table_id=table_id, key=item_key, deleted=True, request_id=request_id)
         mutation.is_expiry = operation.kind == data_pb2.EXPIRE
-        _charge_old_images(context, proposal, table_id, [key])
     else:
         mutation = proposal.mutations.add(table_id=table_id, key=item_key, item=item, request_id=request_id)
         proposal.size += len(item)
@@ -162,7 +165,7 @@ def handle_load(
         operation.kind = data_pb2.WRITE_ROWS if kind == data_pb2.LOAD_ROWS else data_pb2.PUT
         try:
             HANDLERS[operation.kind](context, proposal, session, operation)
-        except Deferred:
+        except (Deferred, NotCached):
             operation.kind = kind
             raise
     else:

@@ -17,6 +17,7 @@ from node.leader.proposals import Proposal
 from node.leader.write_context import WriteContext
 from node.sessions.router import RouterSession
 from node.storage import keyspace
+from replication.ports import Miss, NotCached
 from topology.base.journals import SCHEMA, row_key
 from wire import data_pb2, journal_pb2
 
@@ -26,14 +27,22 @@ def handle_journal(
 ) -> None:
     """Handle JOURNAL: run the acceptor on its stored rows, and add the rows that it changes to the entry."""
     request = journal_pb2.JournalRequest.FromString(operation.item)
+    misses: list[Miss] = []
 
     def stored(name: str) -> bytes:
         key = SCHEMA.item_key_of_key(row_key(request.member_id, name))
-        record = context.pending.newest(keyspace.item_key(operation.table_id, key))
+        try:
+            record = context.pending.newest(keyspace.item_key(operation.table_id, key))
+        except NotCached as error:
+            # Carry on as if the row were absent, to find the other rows that must be loaded. The result is discarded.
+            misses.extend(error.misses)
+            return b""
         return b64decode(orjson.loads(record_json(record))["value"]["B"]) if record else b""
 
     acceptor = Acceptor(stored)
     decision = Decision(OK, returned=acceptor.handle(request).SerializeToString())
+    if misses:
+        raise NotCached(misses)
     if not acceptor.changes:
         proposal.readers.append((session, operation.id, decision))
         return

@@ -16,6 +16,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 from node.base.interfaces import Compute
@@ -24,7 +25,7 @@ from node.evaluation.split_ranges import is_moved, must_ask_parent
 from node.evaluation.writes import Decision
 from node.indexing.pace import IndexPace
 from node.indexing.partition_map import ClusterView
-from node.leader.admission import WriteGroup, WriteQueue
+from node.leader.admission import OrderKey, WriteGroup, WriteQueue, order_key
 from node.leader.evaluator import Deferred, Evaluator
 from node.leader.handlers import HANDLERS
 from node.leader.indexes import IndexLeader, ProposeOwn
@@ -37,8 +38,11 @@ from node.leader.transactions import Transactions
 from node.leader.write_context import WriteContext
 from node.machine.entries import ENCRYPTION_ENTRY_VERSION
 from node.machine.state import PartitionState
+from node.reads.disk_reads import DiskReads
+from node.reads.old_items import collection_keys, keys_read_by
 from node.sessions.router import RouterSession
 from node.storage.errors import StoreError
+from replication.ports import Miss, NotCached, misses_of
 from replication.raft.replica import RaftReplica
 from runtime.hybrid_clock import HybridClock
 from runtime.logs import get_logger
@@ -75,6 +79,7 @@ class LeaderParts:
     statistics: TransactionStatistics
     # Runs expensive evaluations off the event loop.
     compute: Compute
+    disk_reads: DiskReads
     # Schedules a turn for this partition.
     wake: Callable[[], None]
 
@@ -95,6 +100,7 @@ class Leadership:
 
     __slots__ = (
         "_context",
+        "_disk_reads",
         "_evaluator",
         "_group",
         "_has_deferred",
@@ -119,13 +125,14 @@ class Leadership:
         self._writes = parts.writes
         self._hybrid_clock = parts.hybrid_clock
         self.indexing = IndexLeader(group, state, parts.cluster, parts.wall_ms, parts.propose_own, parts.index_pace)
-        self.pending = PendingValues(state.get)
+        self.pending = PendingValues(state.get_cached)
         self.proposals = Proposals(group, parts.writes, self.pending.entry_ended, parts.respond_when_indexed)
         self.move = MoveProgress()
         transactions = Transactions(state, self.pending, parts.statistics)
         self.recovery = TransactionRecovery(state, transactions, parts.cluster, group, parts.wall_ms)
         self.split = SplitLeader(group, self.proposals, transactions, parts.hybrid_clock)
         self._wake = parts.wake
+        self._disk_reads = parts.disk_reads
         # Whether a write was deferred in this turn.
         self._has_deferred = False
         self._evaluator = evaluator = Evaluator(self.pending.newest, parts.compute, self._resume)
@@ -139,6 +146,7 @@ class Leadership:
         self.indexing.close()
         self._evaluator.close()
         self._writes.resume()
+        self._writes.unpark_all()
         # Only a leader keeps this flag up to date.
         self._state.history.is_full = False
 
@@ -147,7 +155,10 @@ class Leadership:
         request = data_pb2.Transaction.FromString(operation.item)
         if len(request.partitions) == 1 or is_moved(self._state.lineage, operation):
             return False
-        answer = read_together(self._context, request, self._hybrid_clock.next())
+        try:
+            answer = read_together(self._context, request, self._hybrid_clock.next())
+        except NotCached:
+            return False
         session.respond(operation.id, data_pb2.OK, answer.SerializeToString())
         return True
 
@@ -200,7 +211,7 @@ class Leadership:
     def _evaluate_batch(self, proposal: Proposal, batch: WriteGroup, now: float) -> Proposal:
         """Evaluate the writes of `batch`, and requeue the rest if a limit is reached. Returns the open proposal."""
         context, term, dropped_tables = self._context, self._term, self._state.dropped_tables
-        known, lineage = self._evaluator.known, self._state.lineage
+        known, lineage, parked = self._evaluator.known, self._state.lineage, self._writes.parked
         has_split = lineage.splits > 0
         for position, (session, operation, size) in enumerate(batch.writes):
             if proposal.size >= PROPOSAL_BYTES_MAX:
@@ -209,6 +220,9 @@ class Leadership:
                 if not (batch.is_urgent or self._writes.has_room(is_large=batch.is_large)):
                     self._writes.put_back(batch, position)
                     break
+            if parked and order_key(operation) in parked:
+                self._writes.park(batch, position)
+                continue
             proposal.held_bytes += size
             try:
                 meant_for = operation.term
@@ -229,6 +243,10 @@ class Leadership:
                     self._evaluator.start()
                     break
                 proposal.readers.append((session, operation.id, Decision(data_pb2.OVERLOADED)))
+            except NotCached as missed:
+                proposal.held_bytes -= size
+                self._writes.park(batch, position)
+                self._load(operation, missed.misses)
             except StoreError:
                 raise
             except Exception as error:
@@ -239,6 +257,17 @@ class Leadership:
             if known:
                 known.clear()
         return proposal
+
+    def _load(self, operation: data_pb2.Operation, misses: list[Miss]) -> None:
+        """Load what a parked write has missed, together with its other items, which would otherwise miss one by one."""
+        vote = self._context.transactions.open.get(operation.key)
+        keys = keys_read_by(operation, self._state) if vote is None else vote.keys
+        others = misses_of(self.pending.newest, keys + collection_keys(keys, self._state))
+        self._disk_reads.load(misses + others, partial(self._loaded, order_key(operation)))
+
+    def _loaded(self, key: OrderKey) -> None:
+        self._writes.unpark(key)
+        self._wake()
 
     def _resume(self) -> None:
         self._writes.resume()

@@ -63,6 +63,7 @@ class _Winners:
         ):
             self.is_complete = False
         else:
+            context.require_old_image(self._table_id, item_key)
             if not item or self._table_id in context.state.indexes:
                 self._replace(key, item_key, item)
             self.keys.append(key)

@@ -22,7 +22,7 @@ class PendingValues:
         self.in_flight: dict[bytes, tuple[bytes | None, Proposal]] = {}
 
     def newest(self, key: bytes) -> bytes | None:
-        """Return the latest value at a logical key, or None if there is no row."""
+        """Return the latest value at a logical key, or None if there is no row. Raises NotCached."""
         pending = self.in_flight.get(key)
         return (pending[0] or None) if pending is not None else self._stored(key)
 

@@ -15,9 +15,9 @@ from node.evaluation.writes import OK
 from node.leader.admission import QueuedOperation
 from node.leader.recordings import recording_state
 from node.machine.state import PartitionState
+from node.reads.disk_reads import DiskReads
 from node.reads.range_slices import RangeSlices
 from node.sessions.router import RouterSession
-from node.storage import keyspace
 from replication.batching.read_rounds import ReadRounds
 from replication.messages import Kind, Message
 from replication.raft.replica import RaftReplica
@@ -28,6 +28,7 @@ def read_when_confirmed(
     group: RaftReplica,
     state: PartitionState,
     range_slices: RangeSlices,
+    disk_reads: DiskReads,
     reads: list[QueuedOperation],
     respond_to_watch: Callable[[RouterSession, data_pb2.Operation], None],
 ) -> None:
@@ -64,7 +65,7 @@ def read_when_confirmed(
             elif kind == data_pb2.READ_UNCHANGED:
                 respond_to_watch(session, operation)
             else:
-                session.respond_to_read(state, operation, state.get(keyspace.item_key(table_id, operation.key)))
+                disk_reads.get_item(state, session, operation)
 
     group.read_barrier(confirmed)
 

@@ -118,6 +118,7 @@ class Ballot:
             if indexes is not None:
                 measure_unchanged(decision, item_key, old, indexes, context.evaluator)
             return decision, None
+        context.require_old_image(table_id, key)
         item = action.item if kind == data_pb2.PUT else None
         return Decision(OK, changes=True, item=item), None
 

@@ -42,6 +42,11 @@ class WriteContext:
         # Every write tests this dictionary. It is empty unless transactions lock or watch items.
         self.guards = transactions.locks.guards
 
+    def require_old_image(self, table_id: int, key: bytes) -> None:
+        """Raise NotCached if applying a write would wait for the disk, because a stream needs the replaced item."""
+        if self.state.history.reads_old_items(table_id):
+            self.pending.newest(key)
+
 
 OperationHandler = Callable[[WriteContext, Proposal, RouterSession, data_pb2.Operation], None]
 

@@ -135,9 +135,9 @@ class DeferringRecords(StreamRecords):
         head = _HEAD.pack(keyspace.INDEXED_ROW_VERSION, len(changes), row.written_bytes, row.log_index)
         return self._key(row.position), head + b"".join(changes)
 
-    def rows_from(self, position: int) -> Iterator[tuple[int, int, bytes]]:
+    def rows_from(self, position: int, *, cached: bool = False) -> Iterator[tuple[int, int, bytes]]:
         """Yield the stored rows from `position` on, followed by the deferred rows."""
-        yield from self._stored_rows(position, self._stored_position, _HEAD.size)
+        yield from self._stored_rows(position, self._stored_position, _HEAD.size, cached)
         for row in self._deferred[self._count_up_to(position - 1) :]:
             changes = self._changes_of(row.payload)
             yield row.position, len(changes), b"".join(changes)

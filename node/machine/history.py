@@ -58,7 +58,7 @@ class History:
         self.strong_tables: set[int] = set()
         # Tables that reject client writes: `strong_tables`, and replica tables that are shipping their last writes.
         self.closed_tables: set[int] = set()
-        self._reading_old_items: set[int] = set()
+        self.reading_old_items: set[int] = set()
         # The hybrid time of the last entry that is visible in the store.
         self.written_time = 0
         # Not replicated. While it is set, the leader rejects writes to tables with streams (node.background.streams).
@@ -83,7 +83,7 @@ class History:
         return self.is_full and any(not isinstance(one, RegionOutbox) for one in self.recording.get(table_id, []))
 
     def reads_old_items(self, table_id: int) -> bool:
-        return table_id in self._reading_old_items
+        return table_id in self.reading_old_items
 
     def open_outbox(self, stream_id: int) -> RegionOutbox | None:
         """Return the outbox with this stream id if it is its table's current outbox, and otherwise None."""
@@ -230,14 +230,14 @@ class History:
             self.recording[table_id] = streams
         self._update_deferring(table_id, streams)
         self.outboxes.pop(table_id, None)
-        for tables in (self._reading_old_items, self.strong_tables, self.closed_tables):
+        for tables in (self.reading_old_items, self.strong_tables, self.closed_tables):
             tables.discard(table_id)
         # A table that becomes global again may still have its old outbox, so the highest stream id wins.
         for one in sorted(streams, key=lambda one: one.stream_id):
             if isinstance(one, RegionOutbox):
                 self.outboxes[table_id] = one
             if one.needs_old_item:
-                self._reading_old_items.add(table_id)
+                self.reading_old_items.add(table_id)
         if (outbox := self.outboxes.get(table_id)) is not None:
             if outbox.stored.view.is_strong:
                 self.strong_tables.add(table_id)

@@ -73,6 +73,7 @@ class PartitionState:
         self._shared = shared = shared or SharedPrefixes(store)
         self.births: Births | None = None
         self.group_id = group_id
+        self.is_deleted = False
         self._hybrid_clock = hybrid_clock
         # Returns all states on this store. A batch written in mid-turn must include the applied index of each.
         self.sharing_batch: Callable[[], list[PartitionState]] = lambda: [self]
@@ -251,6 +252,7 @@ class PartitionState:
 
     def delete(self) -> None:
         """Add the deletion of all generations to the batch. The state must not be used afterwards."""
+        self.is_deleted = True
         self.history.release_snapshots()
         if self.lineage.is_shared:
             self._delete_generation()
@@ -296,14 +298,22 @@ class PartitionState:
     def get(self, logical_key: bytes) -> bytes | None:
         return self._store.get(_DATA, self._read_rows_prefix + logical_key)
 
-    def scan(self, start: bytes, end: bytes, *, backward: bool = False) -> Iterator[tuple[bytes, bytes]]:
+    def scan(self, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
         """Yield this partition's pairs with logical keys in [start, end). The range must lie within one table.
 
         The yielded keys are physical. Strip the first keyspace.PREFIX_BYTES to get a logical key.
         """
         start, end = self.lineage.clamp(start, end)
-        scan = self._store.scan_back if backward else self._store.scan
-        return scan(_DATA, self._read_rows_prefix + start, self._read_rows_prefix + end)
+        return self._store.scan(_DATA, self._read_rows_prefix + start, self._read_rows_prefix + end)
+
+    def get_cached(self, logical_key: bytes) -> bytes | None:
+        """Like `get`, but raises NotCached instead of waiting for the disk."""
+        return self._store.get_cached(_DATA, self._read_rows_prefix + logical_key)
+
+    def scan_cached(self, start: bytes, end: bytes, *, backward: bool = False) -> Iterator[tuple[bytes, bytes]]:
+        """Like `scan`, but the call or its iterator raises NotCached instead of waiting for the disk."""
+        start, end = self.lineage.clamp(start, end)
+        return self._store.scan_cached(_DATA, self._read_rows_prefix + start, self._read_rows_prefix + end, backward)
 
     def get_catalog(self) -> bytes:
         """The serialized catalog. Empty on every partition except the catalog partition."""

@@ -216,16 +216,20 @@ class StreamRecords:
                 return keyspace.last_number(last[0]), keyspace.STREAM_ROW_HEAD.unpack_from(last[1])[1] - 1
         return shard.start, 0
 
-    def rows_from(self, position: int) -> Iterator[tuple[int, int, bytes]]:
-        """Yield the position, the number of changes and the encoded changes of each row from `position` on."""
-        return self._stored_rows(position, self.newest, keyspace.STREAM_ROW_HEAD.size)
+    def rows_from(self, position: int, *, cached: bool = False) -> Iterator[tuple[int, int, bytes]]:
+        """Yield the position, the number of changes and the encoded changes of each row from `position` on.
 
-    def _stored_rows(self, first: int, last: int, head_bytes: int) -> Iterator[tuple[int, int, bytes]]:
+        With `cached`, the iterator raises NotCached instead of waiting for the disk.
+        """
+        return self._stored_rows(position, self.newest, keyspace.STREAM_ROW_HEAD.size, cached)
+
+    def _stored_rows(self, first: int, last: int, head_bytes: int, cached: bool) -> Iterator[tuple[int, int, bytes]]:
         """Yield the stored rows from position `first` to `last`, which must be the position of the last stored row."""
         first = max(first, self.oldest)
         if not self.newest or first > last:
             return
-        for key, row in self._store.scan(_HISTORY, self._key(first), self._end_key):
+        store, start, end = self._store, self._key(first), self._end_key
+        for key, row in store.scan_cached(_HISTORY, start, end, False) if cached else store.scan(_HISTORY, start, end):
             found = keyspace.last_number(key)
             yield found, keyspace.STREAM_ROW_HEAD.unpack_from(row)[1], row[head_bytes:]
             if found == last:

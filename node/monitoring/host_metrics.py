@@ -82,6 +82,9 @@ def read_host(host: NodeHost, links: PeerLinks, faults: Iterable[str] = ()) -> F
     return [
         CounterMetricFamily("trizone_node_turns", "Event loop turns that did work", value=metrics.turns),
         CounterMetricFamily("trizone_node_turn_seconds", "Time spent in turns", value=metrics.turn_seconds),
+        CounterMetricFamily(
+            "trizone_node_cache_misses", "Keys and ranges loaded in threads", value=host.disk_reads.loads_total
+        ),
         GaugeMetricFamily("trizone_node_held_messages", "Messages waiting for a sync", value=host.held_messages),
         GaugeMetricFamily(
             "trizone_node_memory_used_bytes", "Memory used by requests and responses", value=host.memory.used_bytes

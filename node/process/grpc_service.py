@@ -37,7 +37,7 @@ from topology.status.stream_readers import READ_STREAMS_MAX, READS_REMEMBERED_S
 from wire import catalog_pb2, data_pb2, log_pb2, services
 from wire.http2 import direct
 from wire.http2.stream import Stream
-from wire.levels import LEVEL, is_command_allowed, join_refusal, needs_finished_upgrade
+from wire.levels import DISK_WAITS_LEVEL, LEVEL, is_command_allowed, join_refusal, needs_finished_upgrade
 
 log = get_logger()
 # The most streams that the status lists for one replica.
@@ -157,7 +157,7 @@ class NodeService:
                 await session.ready.wait()
                 frame = session.take_frame()
                 self._host.frame_taken(session)
-                if self._stamp(frame):
+                if self._stamp(session, frame):
                     yield frame
                 # Pace a busy stream, so that each frame carries more responses. A single client never waits.
                 if len(frame.results) > 1:
@@ -168,11 +168,13 @@ class NodeService:
             self._tables.changed()
             log.info("router_disconnected", router=session.router_id)
 
-    def _stamp(self, frame: data_pb2.NodeFrame) -> bool:
-        """Add the hybrid time to an outgoing frame and count it. Return False if it is empty and need not be sent."""
+    def _stamp(self, session: RouterSession, frame: data_pb2.NodeFrame) -> bool:
+        """Complete an outgoing frame and count it. Return False if it is empty and need not be sent."""
         if not (frame.results or frame.leaders or frame.HasField("catalog")):
             return False
         frame.hybrid_time = self._host.hybrid_clock.reading()
+        if session.waiting_for_disk and self._host.level >= DISK_WAITS_LEVEL:
+            frame.waiting_for_disk = session.waiting_for_disk
         self._host.metrics.router_frames_out.inc()
         return True
 
@@ -180,7 +182,7 @@ class NodeService:
         if not stream.can_send:
             return False
         frame = session.take_frame()
-        if self._stamp(frame):
+        if self._stamp(session, frame):
             stream.send(frame.SerializeToString())
         return True
 

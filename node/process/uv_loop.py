@@ -1,6 +1,6 @@
-"""The event loop of a node process, with the threads that run syncs and expensive computations.
+"""The event loop of a node process, with the threads that run syncs, disk reads and expensive computations.
 
-Invariant: syncs never overlap, and none is running when the store is closed.
+Invariant: syncs never overlap, and no sync or disk read is running when the store is closed.
 """
 
 from __future__ import annotations
@@ -33,15 +33,19 @@ class UvLoop:
         self._thread = threading.Thread(target=self._run_syncs, name="sync", daemon=True)
         self._thread.start()
         self._offloads: dict[str, Offload] = {}
+        self._readers: list[Offload] = []
+        self._idle_readers: list[Offload] = []
         self._computing = 0
         self._is_closed = False
         self._usual_switch_interval_s = sys.getswitchinterval()
 
     def close(self) -> None:
-        """Wait for the running sync, so that the store can be closed safely. Computations are abandoned."""
+        """Wait for the running sync and reads, so that the store can be closed safely. Computations are abandoned."""
         self._is_closed = True
         self._syncs.put(None)
         self._thread.join()
+        for reader in self._readers:
+            reader.close()
 
     def _run_syncs(self) -> None:
         while (request := self._syncs.get()) is not None:
@@ -70,3 +74,19 @@ class UvLoop:
         self._computing += 1
         sys.setswitchinterval(_SWITCH_INTERVAL_S)
         self._offloads[thread].run(work, finish)
+
+    def read_in_thread(self, work: Callable[[], object], ended: Callable[[object], None]) -> None:
+        def finish(result: object) -> None:
+            self._idle_readers.append(reader)
+            if not self._is_closed:
+                ended(result)
+
+        if self._is_closed:
+            return
+        if self._idle_readers:
+            reader = self._idle_readers.pop()
+        else:
+            # node.reads.disk_reads limits the number of reads, and thus of threads.
+            reader = Offload(self._loop, "disk", waiting_max=1)
+            self._readers.append(reader)
+        reader.run(work, finish)

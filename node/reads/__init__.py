@@ -1,1 +1,1 @@
-"""Runs range reads in slices, and serves eventually consistent reads on any replica."""
+"""Runs range reads in slices and disk reads in threads, and serves eventually consistent reads on any replica."""

@@ -14,9 +14,9 @@ from typing import Final, NamedTuple
 from dynamo.keys import PARTITION_HASH_BYTES
 from node.indexing.incoming import IncomingFeeds
 from node.machine.state import PartitionState
+from node.reads.disk_reads import DiskReads
 from node.reads.range_slices import RangeSlices
 from node.sessions.router import RouterSession
-from node.storage import keyspace
 from replication.raft.replica import RaftReplica
 from wire import data_pb2
 
@@ -40,12 +40,18 @@ class _Waiting(NamedTuple):
 
 class EventualReads:
     def __init__(
-        self, group: RaftReplica, state: PartitionState, incoming_feeds: IncomingFeeds, range_slices: RangeSlices
+        self,
+        group: RaftReplica,
+        state: PartitionState,
+        incoming_feeds: IncomingFeeds,
+        range_slices: RangeSlices,
+        disk_reads: DiskReads,
     ) -> None:
         self._group = group
         self._state = state
         self._incoming_feeds = incoming_feeds
         self._range_slices = range_slices
+        self._disk_reads = disk_reads
         self._waiting: list[_Waiting] = []
         # When the waiting reads time out and are served anyway. It is set at the end of their first turn.
         self._deadline = math.inf
@@ -99,8 +105,7 @@ class EventualReads:
         elif lineage.splits and lineage.has_moved(operation.key):
             session.respond(operation.id, data_pb2.MOVED, lineage.moved)
         else:
-            item = self._state.get(keyspace.item_key(operation.table_id, operation.key))
-            session.respond_to_read(self._state, operation, item)
+            self._disk_reads.get_item(self._state, session, operation)
 
     def batch_written(self, now: float) -> None:
         """At the end of a turn, serve the waiting reads whose writes are applied or whose deadline has passed."""

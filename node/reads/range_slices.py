@@ -2,7 +2,8 @@
 
 An eventually consistent read is added on arrival, and a strongly consistent read after its read barrier. The first
 slice runs immediately if the current callback has budget left. Longer reads continue round-robin in later callbacks.
-Filters and items that are too expensive for one slice are evaluated in a thread, between two slices.
+Filters and items that are too expensive for one slice are evaluated in a thread, between two slices. Rows that are not
+cached are loaded between two slices too.
 
 Invariants: no callback does much more than CALLBACK_UNITS of work or takes much longer than CALLBACK_S. The number of
 reads is bounded; excess reads are rejected as OVERLOADED, and the router retries. A read holds no items before its
@@ -27,6 +28,7 @@ from node.evaluation.stream_pages import read_page
 from node.evaluation.writes import Decision
 from node.sessions.router import QUEUED_BYTES_MAX, RouterSession
 from node.storage.errors import StoreError
+from replication.ports import Miss, NotCached
 from runtime.logs import get_logger
 from wire import data_pb2
 
@@ -68,6 +70,7 @@ class RangeSlices:
         wants_callback: Callable[[], object],
         monotonic: Callable[[], float],
         compute: Compute,
+        load: Callable[[list[Miss], Callable[[], None]], None],
         pages_max: int = READS_OPEN_MAX,
     ) -> None:
         """`wants_callback` schedules a call of `run`. `pages_max` is the number of started reads that fit in memory."""
@@ -75,6 +78,7 @@ class RangeSlices:
         self._wants_callback = wants_callback
         self._monotonic = monotonic
         self._compute = compute
+        self._load = load
         self._is_called_back = False
         # The remaining budget. Reads that arrive before the next callback use it too.
         self._units_left = CALLBACK_UNITS
@@ -82,10 +86,12 @@ class RangeSlices:
         self._waiting: deque[_Read] = deque()
         self._open: deque[_Read] = deque()
         self._in_thread: deque[_Read] = deque()
+        # Reads that wait for the disk and hold no items yet. They do not keep other reads from starting.
+        self._loading: deque[_Read] = deque()
 
     @property
     def in_flight(self) -> int:
-        return len(self._waiting) + len(self._open) + len(self._in_thread)
+        return len(self._waiting) + len(self._open) + len(self._in_thread) + len(self._loading)
 
     def read(self, rows: Rows, session: RouterSession, operation: data_pb2.Operation) -> None:
         """Accept a range read. Its first slice runs now if there is budget and capacity and no other read is queued."""
@@ -120,7 +126,7 @@ class RangeSlices:
         """Reject the reads of a replica that is being deleted. Otherwise they would return partial pages as
         complete.
         """
-        for reads in (self._waiting, self._open, self._in_thread):
+        for reads in (self._waiting, self._open, self._in_thread, self._loading):
             dropped = [read for read in reads if read.rows is rows]
             for read in dropped:
                 reads.remove(read)
@@ -156,6 +162,8 @@ class RangeSlices:
             return
         try:
             self._continue_read(read, int(self._units_left - CALLBACK_UNITS * reserved), started_s, reserved)
+        except NotCached as missed:
+            self._wait_for_disk(read, missed.misses)
         except TimeoutError:
             session.refuse(operation.id, data_pb2.OVERLOADED)
         except TableGone:
@@ -205,6 +213,22 @@ class RangeSlices:
             read.session.respond_to_range(read.operation.id, reader.page())
         else:
             self._open.append(read)
+
+    def _wait_for_disk(self, read: _Read, misses: list[Miss]) -> None:
+        if read.reader is not None and read.reader.has_entries:
+            self._in_thread.append(read)
+            self._load(misses, partial(self._evaluated, read, None))
+        elif len(self._loading) < READS_WAITING_MAX:
+            self._loading.append(read)
+            self._load(misses, partial(self._loaded, read))
+        else:
+            read.session.refuse(read.operation.id, data_pb2.OVERLOADED)
+
+    def _loaded(self, read: _Read) -> None:
+        if read in self._loading:
+            self._loading.remove(read)
+            self._waiting.append(read)
+            self._call_back()
 
     def _evaluated(self, read: _Read, outcome: object) -> None:
         if read in self._in_thread:

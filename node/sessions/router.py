@@ -77,6 +77,8 @@ class RouterSession:
         # The highest cluster level that the router supports (wire.levels).
         self.level = 0
         self.in_flight = 0
+        # How many gets and writes among them wait for a disk read. The router holds no batch back for those.
+        self.waiting_for_disk = 0
         self.closed = False
         self.ready = asyncio.Event()
         # Sends one frame directly, bypassing the writer task. Returns False if the stream cannot take it now.

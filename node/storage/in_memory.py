@@ -13,13 +13,16 @@ from sortedcontainers import SortedDict
 
 from node.storage.errors import StoreError
 from node.storage.keyspace import may_be_deferred
-from replication.ports import Family, FrozenScan
+from node.storage.recent_loads import RecentLoads
+from replication.ports import Family, FrozenScan, Miss
 
 _Operation = tuple[Family, bytes, bytes | None, bytes | None]  # family, key, value, end of a range
 _Families = dict[Family, SortedDict[bytes, bytes]]
 # The journal overhead of a batch and of each operation, in addition to keys and values.
 _BATCH_BYTES = 20
 _OPERATION_BYTES = 6
+# The number of rows that one load of a range covers.
+_LOADED_ROWS = 8
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +73,8 @@ class MemoryStore:
         self.sums = sums
         # Simulates a full disk: every write fails while this is set.
         self.is_full = False
+        # Simulates data on disk: if this is set, only the rows that it lists are cached.
+        self.cached: RecentLoads | None = None
         self._families: _Families = {family: SortedDict() for family in Family}
         self._batch: list[_Operation] = []
         self._unsynced: list[_UnsyncedBatch] = []
@@ -83,6 +88,28 @@ class MemoryStore:
 
     def scan_back(self, family: Family, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
         return reversed(list(self.scan(family, start, end)))
+
+    def get_cached(self, family: Family, key: bytes) -> bytes | None:
+        return self.get(family, key) if self.cached is None else self.cached.get(self, family, key)
+
+    def scan_cached(self, family: Family, start: bytes, end: bytes, backward: bool) -> Iterator[tuple[bytes, bytes]]:
+        if self.cached is not None:
+            return self.cached.scan(self, family, start, end, backward)
+        return self.scan_back(family, start, end) if backward else self.scan(family, start, end)
+
+    def load(self, misses: list[Miss]) -> None:
+        assert self.cached is not None, "nothing misses otherwise"
+        for family, start, end, backward in misses:
+            if not end:
+                self.cached.add_keys(family, [start])
+                continue
+            keys = list(self._families[family].irange(start, end, inclusive=(True, False)))
+            if len(keys) <= _LOADED_ROWS:
+                self.cached.add_range(family, start, end)
+            elif backward:
+                self.cached.add_range(family, keys[-_LOADED_ROWS], end)
+            else:
+                self.cached.add_range(family, start, keys[_LOADED_ROWS])
 
     def freeze(self, family: Family) -> FrozenScan:
         pairs = list(self._families[family].items())

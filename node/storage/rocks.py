@@ -1,8 +1,8 @@
 """The RocksDB store: one database per node, with five column families and one shared write batch.
 
-It is used on the event loop. Syncs, flushes and compactions run in threads, because rocksdict releases the GIL for
-them, though not for get, put and write. Invariant: every write goes through the write-ahead log in batch order, and all
-families are flushed together, so the state after a crash is always a prefix of the batches.
+It is used on the event loop. Syncs, flushes, compactions and multi-gets run in threads, because rocksdict releases the
+GIL for them, though not for get, put, write and iterators. Invariant: every write goes through the write-ahead log in
+batch order, and all families are flushed together, so the state after a crash is always a prefix of the batches.
 
 RocksDB treats a damaged record in the middle of the write-ahead log as its end, and silently drops the synced writes
 after it. So each sync records its position (node.storage.sync_mark), and a store that opens below it is damaged.
@@ -30,8 +30,10 @@ from node.storage.flushing import IN_SLOT_FROM, FlushSlots
 from node.storage.integrity import find_gap, find_lost_families
 from node.storage.iterators import walk, walk_back
 from node.storage.linked_folder import LinkedFolder
+from node.storage.read_ahead import ReadAhead
+from node.storage.recent_loads import RecentLoads
 from node.storage.sync_mark import KeptLogs, SyncedMark, synced_sequence
-from replication.ports import Family, FrozenScan
+from replication.ports import Family, FrozenScan, Miss
 from runtime.clock import SystemClock
 from runtime.system.files import flush_drive
 
@@ -44,8 +46,8 @@ _NAMES: Final = {
     Family.HISTORY: "default",
 }
 
-# Put flushed items into the block cache. Otherwise the first read of each block after a load would block the event loop
-# on a file read, or even on the disk. The log is excluded, because it is rarely read and would evict the items.
+# Put flushed items into the block cache. Otherwise the first read of each block after a load would have to wait for a
+# file read, or even for the disk. The log is excluded, because it is rarely read and would evict the items.
 # rocksdict can set this option only by name, on an open family.
 _CACHE_WHAT_IS_FLUSHED: Final = {"block_based_table_factory": "{prepopulate_block_cache=kFlushOnly;}"}
 
@@ -166,6 +168,8 @@ class RocksStore(_RocksReader):
         self._large_from_bytes, self._is_large = _FILES_OF_LARGE_STORE * memtable_bytes, False
         if damage := _silent_damage(folder):
             raise StoreDamaged(damage)
+        self._recent = RecentLoads(wall_ms)
+        self._read_ahead = ReadAhead(folder, self.property_text, block_cache_bytes)
         cache = rocksdict.Cache(block_cache_bytes)
         # Keep the log files, because opening a store rewrites them, which would destroy any evidence of damage.
         logs = KeptLogs(folder)
@@ -209,6 +213,31 @@ class RocksStore(_RocksReader):
         except Exception as error:
             self.close()
             raise store_error(error, f"cannot open the store in {folder}") from error
+
+    def get_cached(self, family: Family, key: bytes) -> bytes | None:
+        # This is a get that searches only the memtables and the block cache.
+        found: Any = self._families[family].key_may_exist(key, True)
+        value: bytes | None = found[1]
+        # An empty value proves nothing: RocksDB also returns one if an index block is not cached.
+        if value:
+            return value
+        # RocksDB reports an error as an absent key. A get tells them apart, and needs no more than the cached blocks.
+        return self._recent.get(self, family, key) if found[0] else self.get(family, key)
+
+    def scan_cached(self, family: Family, start: bytes, end: bytes, backward: bool) -> Iterator[tuple[bytes, bytes]]:
+        return self._recent.scan(self, family, start, end, backward)
+
+    def load(self, misses: list[Miss]) -> None:
+        keys: dict[Family, list[Any]] = {}
+        for miss in misses:
+            if miss.end:
+                self._recent.add_range(miss.family, *self._read_ahead.load(miss))
+            else:
+                keys.setdefault(miss.family, []).append(miss.key)
+        for family, of_family in keys.items():
+            with contextlib.suppress(Exception):
+                self._families[family].get(of_family)
+            self._recent.add_keys(family, of_family)
 
     def freeze(self, family: Family) -> FrozenScan:
         """Return a function that scans the family as it is now, unaffected by later writes."""

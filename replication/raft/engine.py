@@ -242,10 +242,10 @@ class Engine(syncobj.SyncObj):
         """Treat everything up to `index` as committed and applied, after the state machine was replaced."""
         self.commit_index = self.applied_index = index
 
-    def apply_committed(self, on_applied: Callable[[int, object], None] | None = None) -> None:
-        """Apply the committed entries in order. `on_applied` gets the index and the result of each."""
+    def apply_committed(self, on_applied: Callable[[int, object], None] | None = None, held: int = 0) -> None:
+        """Apply the committed entries in order, except the last `held`. `on_applied` gets each index and result."""
         entries, first = self._journal.entries, self._journal.first_index
-        for position in range(self.applied_index + 1 - first, self.commit_index + 1 - first):
+        for position in range(self.applied_index + 1 - first, self.commit_index - held + 1 - first):
             command, index, _ = entries[position]
             result: object = None
             if command[:1] == REGULAR:

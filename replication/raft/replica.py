@@ -28,7 +28,7 @@ from replication.raft.members import Members
 from replication.raft.progress import Progress
 from replication.raft.recovery import Recovery
 from replication.raft.timeouts import ElectionTimeouts
-from replication.raft.truncation import entries_to_drop, length_ratio
+from replication.raft.truncation import RATIO_FOR_ABSENT_MAX, entries_to_drop, length_ratio
 
 _ROLE_NAMES: Final = {FOLLOWER: "follower", CANDIDATE: "candidate", LEADER: "leader"}
 # Limits for `last_unapplied_containing`, which keep it to microseconds. Only a lagging follower has a longer tail.
@@ -59,6 +59,8 @@ class RaftReplica:
         self._reported: tuple[str | None, int, int] = (None, 0, FOLLOWER)
         self._share: ShareAppend | None = None
         self._on_leadership_lost: Callable[[], None] = lambda: None
+        self._last_ready_index: Callable[[], int] | None = None
+        self._last_held = 0
 
     def share_appends(self, share: ShareAppend) -> None:
         """Send single entries through `share` from now on. Every node of the cluster must support shared appends."""
@@ -67,6 +69,10 @@ class RaftReplica:
     def on_leadership_lost(self, callback: Callable[[], None]) -> None:
         """Call `callback` whenever a leadership has ended, after its proposals and reads have been completed."""
         self._on_leadership_lost = callback
+
+    def gate_applies(self, last_ready_index: Callable[[], int]) -> None:
+        """Make a follower apply only up to `last_ready_index()`. The host must tick the group when that index grows."""
+        self._last_ready_index = last_ready_index
 
     # ------------------------------------------------------------------ state
     @property
@@ -269,24 +275,35 @@ class RaftReplica:
         """Commit and apply, and return whether any entry was applied."""
         if self.leader is not None:
             self.leader.commit()
-        if self.engine.commit_index <= self.engine.applied_index:
-            return False
-        self._apply()
-        return True
+        applied_index = self.engine.applied_index
+        if self.engine.commit_index > applied_index:
+            self._apply(self._held_entries())
+        return self.engine.applied_index > applied_index
 
-    def _apply(self) -> None:
-        self.engine.apply_committed(None if self.leader is None else self.leader.entry_applied)
+    def _held_entries(self) -> int:
+        """The number of committed entries that the gate holds back. While the log is too long, it must shrink."""
+        if self.leader is not None or self._last_ready_index is None:
+            return 0
+        held, journal = max(0, self.engine.commit_index - self._last_ready_index()), self.journal
+        if held and length_ratio(len(journal), journal.payload_bytes, self.parts.settings) > RATIO_FOR_ABSENT_MAX:
+            held = min(held, max(0, self._last_held - 1))
+        self._last_held = held
+        return held
+
+    def _apply(self, held: int = 0) -> None:
+        self.engine.apply_committed(None if self.leader is None else self.leader.entry_applied, held)
 
     def apply_now(self, start: bytes) -> bool:
         """If the payload of an unapplied entry begins with `start`, apply every committed entry and return True.
 
-        This includes the commits that a follower is delaying on purpose.
+        Call it only on a follower. It also applies the entries that are being delayed or held back.
         """
         command, unapplied = REGULAR + start, self.journal.last_index - self.applied_index
         if not any(entry[0].startswith(command) for entry in islice(reversed(self.journal.entries), unapplied)):
             return False
         self.follower.release_commits(math.inf)
-        self.advance()
+        self._apply()
+        self._truncate_log()
         return True
 
     def apply_through(self, index: int, term: int) -> None:

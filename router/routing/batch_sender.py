@@ -52,9 +52,9 @@ class BatchSender:
     def sent(self, stream: Stream, count: int) -> None:
         self._batching.sent(stream, count, self._now_s())
 
-    def completed(self, stream: Stream, count: int) -> None:
+    def completed(self, stream: Stream, count: int, waiting_for_disk: int = 0) -> None:
         """Record that `count` results have been handled. The clients' next requests may already be queued."""
-        self._batching.completed(stream, count, self._now_s())
+        self._batching.completed(stream, count, self._now_s(), waiting_for_disk)
         if self._batching.waiting:
             self._schedule_flush()
 

@@ -8,7 +8,7 @@ the router has read all its input.
 
 Invariants: while few operations are in flight, no operation is held, so a single client never waits for a batch. No
 operation is held longer than the recent turnaround time or HOLD_S_MAX. Operations on a silent stream do not count as in
-flight, nor do the slow pages of Query and Scan.
+flight, nor do the slow pages of Query and Scan, or operations that wait for a disk read.
 """
 
 from __future__ import annotations
@@ -31,10 +31,12 @@ _WEIGHT_OF_NEWEST: Final = 0.2
 class Stream:
     """The in-flight count of the stream to one node. Only `Batching` modifies it."""
 
-    __slots__ = ("in_flight", "is_silent", "last_activity_s")
+    __slots__ = ("in_flight", "is_silent", "last_activity_s", "waiting_for_disk")
 
     def __init__(self) -> None:
         self.in_flight = 0
+        # The number that the node last reported. These operations are not part of `in_flight`.
+        self.waiting_for_disk = 0
         # When the stream last delivered results, or last went from idle to busy.
         self.last_activity_s = 0.0
         self.is_silent = False
@@ -100,8 +102,10 @@ class Batching:
             self._began_at = now_s
             self._awaited = self._completed + self.in_flight
 
-    def completed(self, stream: Stream, count: int, now_s: float) -> None:
+    def completed(self, stream: Stream, count: int, now_s: float, waiting_for_disk: int = 0) -> None:
         """Record that a frame delivered `count` results, and update the turnaround time."""
+        count += waiting_for_disk - stream.waiting_for_disk
+        stream.waiting_for_disk = waiting_for_disk
         if stream.is_silent:
             stream.is_silent = False
             self.in_flight += stream.in_flight
@@ -117,7 +121,7 @@ class Batching:
         """Discard the in-flight count of a broken stream."""
         if not stream.is_silent:
             self.in_flight -= stream.in_flight
-        stream.in_flight = 0
+        stream.in_flight = stream.waiting_for_disk = 0
         stream.is_silent = False
         self._began_at = None
 

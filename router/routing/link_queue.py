@@ -85,9 +85,9 @@ class LinkQueue:
             self._batch_sender.sent(self._stream, len(taken) - len(pages))
         return taken
 
-    def completed(self, results: Sequence[pb.Result]) -> None:
+    def completed(self, results: Sequence[pb.Result], waiting_for_disk: int) -> None:
         """Report to the batch sender that these results have been handled."""
-        self._batch_sender.completed(self._stream, len(results) - self._pages_in(results))
+        self._batch_sender.completed(self._stream, len(results) - self._pages_in(results), waiting_for_disk)
 
     def _pages_in(self, results: Sequence[pb.Result]) -> int:
         if not self._pages:

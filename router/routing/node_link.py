@@ -238,7 +238,7 @@ class NodeLink:
         results = frame.results
         if results:
             self._counts.received_batches.observe(len(results))
-            self.queue.completed(results)
+            self.queue.completed(results, frame.waiting_for_disk)
 
     def _wake_writer(self) -> None:
         if self._direct is None:

@@ -14,7 +14,7 @@ from simulation.disks.contents import DiskContents
 from simulation.disks.recoverable import groups_on, has_voter_before_split, may_stop, misses_a_move
 from simulation.encryption.core import encrypt_all
 from simulation.faults import Faults
-from simulation.knobs import Encryption
+from simulation.knobs import Encryption, with_cache_misses
 from simulation.liveness.majority import progress_bound_s
 from simulation.report import Report, new_report
 from simulation.situations import GROUP_STOPPED
@@ -52,7 +52,7 @@ def _with_table(founding: pb.Catalog) -> pb.Catalog:
 class CoreRun:
     def __init__(self, seed: int, trace: Trace | None = None, *, splits: bool | None = None) -> None:
         self.world = world = World(seed, trace)
-        self.knobs = draw_core_knobs(world.random_stream("knobs"), splits)
+        self.knobs = with_cache_misses(draw_core_knobs(world.random_stream("knobs"), splits), seed)
         self.cluster = Cluster(world, self.knobs)
         self.cluster.founding = _with_table(self.cluster.founding)
         self.faults = Faults(self.cluster)

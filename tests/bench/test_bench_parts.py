@@ -21,6 +21,7 @@ from bench_requests import (
     bodies,
     headers,
     key_name,
+    local_pairs,
     pairs,
     query_items,
     wire_requests,
@@ -102,6 +103,12 @@ def test_the_items_of_a_transaction_are_in_two_partitions_and_in_no_other_transa
         places = [[partition_of_key(key_name(number), partitions) for number in pair] for pair in found]
         assert all(one != other for one, other in places)
     assert pairs(1) == [(0, 1)]
+
+
+def test_the_items_of_a_local_transaction_share_a_partition_except_at_a_boundary() -> None:
+    found = local_pairs(2000)
+    assert len({number for pair in found for number in pair}) == 2 * len(found) > 800
+    assert sum(len({partition_of_key(key_name(number), 6) for number in pair}) > 1 for pair in found) <= 3
 
 
 def measured(operation: str, connections: int, rate: int) -> Measured:

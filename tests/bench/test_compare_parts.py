@@ -147,7 +147,7 @@ def test_verdicts_against_etcd() -> None:
         [visit("trizone", name, 3000) for name in ("put", "strong", "eventual")]
         + [visit("etcd", "put", 1000), visit("etcd", "strong", 2500), visit("etcd", "eventual", 9000, errors=9000)]
     )
-    assert [one.reached for one in against_etcd(found, "")] == [True, False, None, None]
+    assert [one.reached for one in against_etcd(found, "")] == [True, False, None, None, None]
     ours = lines([visit("trizone", "put", 3000)])
     missing = against_etcd(ours, "could not be installed")
     assert {(one.reached, one.detail) for one in missing} == {(None, "could not be installed")}

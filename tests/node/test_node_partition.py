@@ -351,8 +351,7 @@ def test_a_store_that_cannot_be_read_stops_the_node_without_a_response(
 
     for entry_points in (process.host, process.host._turns):
         monkeypatch.setattr(entry_points, "stop_process", stopped.append)
-    monkeypatch.setattr(process.store, "_get", unreadable)
-    for read in ("scan", "scan_back"):
+    for read in ("get", "scan", "scan_back"):
         monkeypatch.setattr(process.machine.store, read, unreadable)
     fake_router = cluster.fake_router(process)
     (number,) = fake_router.submit(asked)

@@ -28,7 +28,7 @@ from node.sessions.router import QUEUED_BYTES_MAX, RouterSession
 from node.storage import keyspace
 from node.storage.in_memory import MemoryStore
 from node.storage.rocks import RocksStore
-from replication.ports import Family, Store
+from replication.ports import Family, Miss, Store
 from runtime.clock import ManualClock
 from runtime.hybrid_clock import HybridClock
 from simulation.quiet import QuietCluster
@@ -106,7 +106,12 @@ def last_of(page: Page | data_pb2.Result) -> int | None:
 
 
 def open_store(kind: str, folder: Path) -> Store:
-    return RocksStore(folder, memtable_bytes=1 << 20, block_cache_bytes=1 << 20) if kind == "rocks" else MemoryStore()
+    """Return a store in which all rows are cached, and stay so because its clock stands still."""
+    if kind == "memory":
+        return MemoryStore()
+    store = RocksStore(folder, memtable_bytes=1 << 20, block_cache_bytes=1 << 24, wall_ms=lambda: 0)
+    store.load([Miss(Family.DATA, b"", b"\xff")])
+    return store
 
 
 @pytest.fixture(params=["rocks", "memory"])
@@ -416,7 +421,7 @@ class Slices:
         for number in range(rows):
             self.shelf.put(b"%06d" % number, numbered(number))
         self.callbacks = 0
-        self.slices = RangeSlices(self._called, self.clock.monotonic, compute_at_once)
+        self.slices = RangeSlices(self._called, self.clock.monotonic, compute_at_once, pytest.fail)
         self.session = RouterSession(lambda _session: None)
         self._next_id = 0
 
@@ -432,10 +437,10 @@ class Slices:
     def dropped_tables(self) -> set[int]:
         return self.shelf.state.dropped_tables
 
-    def scan(self, start: bytes, end: bytes, *, backward: bool = False) -> Iterator[tuple[bytes, bytes]]:
-        return self.shelf.state.scan(start, end, backward=backward)
+    def scan_cached(self, start: bytes, end: bytes, *, backward: bool = False) -> Iterator[tuple[bytes, bytes]]:
+        return self.shelf.state.scan_cached(start, end, backward=backward)
 
-    def get(self, logical_key: bytes) -> bytes | None:
+    def get_cached(self, logical_key: bytes) -> bytes | None:
         self.clock.advance(self._read_s)
         return self.shelf.state.get(logical_key)
 
@@ -467,7 +472,7 @@ class Slices:
 @pytest.mark.parametrize("other_work_s", [0.0, 0.2], ids=["idle node", "busy node"])
 def test_a_search_is_read_in_slices_and_scored_only_in_the_thread(other_work_s: float) -> None:
     slices, jobs, vector = Slices(0), [], bytes(4096)
-    slices.slices = RangeSlices(slices._called, slices.clock.monotonic, lambda *job: jobs.append(job))
+    slices.slices = RangeSlices(slices._called, slices.clock.monotonic, lambda *job: jobs.append(job), pytest.fail)
     for number in range(300):
         slices.shelf._put(keyspace.item_key(TABLE, key_of(number)), encode_entry(numbered(number), "e", vector))
     search = data_pb2.VectorSearch(attribute="e", distance="COSINE", vector=vector, top_k=2, below=math.inf)
@@ -488,7 +493,7 @@ def test_a_search_is_read_in_slices_and_scored_only_in_the_thread(other_work_s: 
 
 def test_a_search_that_expired_while_it_waited_for_the_thread_is_not_scored() -> None:
     slices, jobs, vector = Slices(0), [], bytes(4)
-    slices.slices = RangeSlices(slices._called, slices.clock.monotonic, lambda *job: jobs.append(job))
+    slices.slices = RangeSlices(slices._called, slices.clock.monotonic, lambda *job: jobs.append(job), pytest.fail)
     slices.shelf._put(keyspace.item_key(TABLE, key_of(0)), encode_entry(numbered(0), "e", vector))
     search = data_pb2.VectorSearch(attribute="e", distance="COSINE", vector=vector, top_k=1, below=math.inf)
     slices.submit(search=search, expressions={"projection": None, "names": None, "conditions": {}})

@@ -58,10 +58,10 @@ class MemoryRows:
         self.rows: dict[bytes, bytes] = {}
         self.lineage = Lineage(MemoryStore(), b"")
 
-    def get(self, logical_key: bytes) -> bytes | None:
+    def get_cached(self, logical_key: bytes) -> bytes | None:
         return self.rows.get(logical_key)
 
-    def scan(self, start: bytes, end: bytes, *, backward: bool = False) -> Iterator[tuple[bytes, bytes]]:
+    def scan_cached(self, start: bytes, end: bytes, *, backward: bool = False) -> Iterator[tuple[bytes, bytes]]:
         for key in sorted((key for key in self.rows if start <= key < end), reverse=backward):
             yield bytes(keyspace.PREFIX_BYTES) + key, self.rows[key]
 

@@ -46,6 +46,19 @@ def test_a_few_under_way_hold_nobody_up() -> None:
     assert batching.may_send
 
 
+def test_operations_that_wait_for_the_disk_hold_nobody_up() -> None:
+    batching, stream = in_flight(40)
+    queued(batching, 1)
+    batching.completed(stream, 1, 1.1, waiting_for_disk=38)
+    assert batching.may_send
+    batching.completed(stream, 9, 1.2, waiting_for_disk=10)
+    assert (batching.in_flight, batching.may_send) == (20, False)
+    batching.lost(stream)
+    batching.sent(stream, 1, 1.3)
+    batching.completed(stream, 1, 1.4)
+    assert batching.in_flight == 0
+
+
 def test_many_under_way_hold_back_what_comes_until_more_wait() -> None:
     batching, stream = in_flight(40)
     queued(batching, 20)

@@ -1,0 +1,122 @@
+"""Loads cache misses in threads, so that no request waits for the disk reads of another (docs/decisions/0044).
+
+An operation that gets NotCached is set aside, and runs again from the start once its rows are loaded. Invariant: a
+thread only fills caches. Every value is read on the event loop, so a slow load can never return a stale value.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from node.base.interfaces import Compute
+from node.machine.state import PartitionState
+from node.sessions.router import RouterSession
+from node.storage import keyspace
+from replication.ports import Miss, NotCached
+from wire import data_pb2
+
+THREADS_MAX: Final = 16
+# Handing work to a thread costs more than a read from the page cache. So a thread takes as many keys at once as it can
+# read in BATCH_S, judging by the last load. On a slow disk, each key gets its own thread.
+BATCH_S: Final = 0.005
+BATCH_KEYS_MAX: Final = 16
+# While this many gets wait for the disk, further gets that miss are rejected as OVERLOADED. Writes and range reads are
+# limited by their own queues.
+GETS_WAITING_MAX: Final = 2048
+
+
+class _Waiter:
+    __slots__ = ("loaded", "missing")
+
+    def __init__(self, missing: int, loaded: Callable[[], None]) -> None:
+        self.missing = missing
+        self.loaded = loaded
+
+
+class DiskReads:
+    """The queue for the disk reads of all replicas of a node."""
+
+    def __init__(
+        self,
+        load: Callable[[list[Miss]], None],
+        in_thread: Compute,
+        call_soon: Callable[[Callable[[], None]], object],
+        monotonic: Callable[[], float],
+    ) -> None:
+        self._load = load
+        self._in_thread = in_thread
+        self._call_soon = call_soon
+        self._monotonic = monotonic
+        # The misses that are queued or being loaded. Operations that miss the same rows share one load.
+        self._waiters: dict[Miss, list[_Waiter]] = {}
+        self._queue: deque[Miss] = deque()
+        self._threads = 0
+        self._batch_keys = 1
+        self._gets_waiting = 0
+        self.loads_total = 0
+
+    def load(self, misses: list[Miss], loaded: Callable[[], None]) -> None:
+        """Load one or more misses, and then call `loaded` on the event loop, between two turns."""
+        waiter = _Waiter(len(misses), loaded)
+        if not self._queue:
+            self._call_soon(self._start_threads)
+        for miss in misses:
+            waiters = self._waiters.setdefault(miss, [])
+            if not waiters:
+                self._queue.append(miss)
+            waiters.append(waiter)
+
+    def _start_threads(self) -> None:
+        queue = self._queue
+        while queue and self._threads < THREADS_MAX:
+            batch = [queue.popleft()]
+            while queue and len(batch) < self._batch_keys and not (batch[0].end or queue[0].end):
+                batch.append(queue.popleft())
+            self._threads += 1
+            self._in_thread(partial(self._load, batch), partial(self._ended, batch, self._monotonic()))
+
+    def _ended(self, batch: list[Miss], started_s: float, outcome: object) -> None:
+        if isinstance(outcome, Exception):
+            raise outcome
+        self._threads -= 1
+        self.loads_total += len(batch)
+        each_s = max((self._monotonic() - started_s) / len(batch), BATCH_S / BATCH_KEYS_MAX)
+        self._batch_keys = round(BATCH_S / each_s)
+        for miss in batch:
+            for waiter in self._waiters.pop(miss):
+                waiter.missing -= 1
+                if not waiter.missing:
+                    waiter.loaded()
+        self._start_threads()
+
+    def get_item(self, state: PartitionState, session: RouterSession, operation: data_pb2.Operation) -> None:
+        """Respond to a get now if its item is cached, and otherwise after a load. Hot path.
+
+        A strong read needs no second confirmation of the leadership, because the stored state only gets newer.
+        """
+        try:
+            item = state.get_cached(keyspace.item_key(operation.table_id, operation.key))
+        except NotCached as error:
+            if self._gets_waiting >= GETS_WAITING_MAX:
+                session.refuse(operation.id, data_pb2.OVERLOADED)
+            else:
+                self._gets_waiting += 1
+                session.waiting_for_disk += 1
+                self.load(error.misses, partial(self._get_again, state, session, operation))
+            return
+        session.respond_to_read(state, operation, item)
+
+    def _get_again(self, state: PartitionState, session: RouterSession, operation: data_pb2.Operation) -> None:
+        self._gets_waiting -= 1
+        session.waiting_for_disk -= 1
+        if state.is_deleted:
+            session.refuse(operation.id, data_pb2.WRONG_PARTITION)
+        elif state.lineage.has_moved(operation.key):
+            session.respond(operation.id, data_pb2.MOVED, state.lineage.moved)
+        elif operation.table_id in state.dropped_tables:
+            session.refuse(operation.id, data_pb2.TABLE_GONE)
+        elif not session.closed:
+            self.get_item(state, session, operation)

@@ -1,0 +1,276 @@
+"""On a store whose reads are slow, only the requests that miss the cache wait. Runs in virtual time."""
+
+from __future__ import annotations
+
+import orjson
+import pytest
+from indexing_support import begin, check, feed_all, item, operation, put, update
+
+from dynamo.records import encode_record, record_json
+from node.leader.admission import NodeWrites, WriteQueue
+from node.machine.entries import STREAM_ENTRY_VERSION
+from node.reads.disk_reads import BATCH_KEYS_MAX, GETS_WAITING_MAX, THREADS_MAX, DiskReads
+from node.sessions.router import RouterSession
+from node.storage.recent_loads import RecentLoads
+from replication.group import ReplicationSettings
+from replication.ports import Family, Miss
+from runtime.clock import ManualClock
+from simulation.quiet import QuietCluster
+from simulation.table import INITIAL_INDEXES, TABLE_ID
+from wire import catalog_pb2, data_pb2, journal_pb2, log_pb2
+from wire.changes import decode_changes
+from wire.data_pb2 import GET_EVENTUAL, GET_STRONG, NOT_LEADER, OK, OVERLOADED
+
+pytestmark = pytest.mark.unit
+
+READ_S, FAST_S, STREAM = 0.3, 0.03, 99
+KEYS = [f"cold{number:02}" for number in range(12)]
+
+
+def counting(key):
+    return update(key, "ADD n :one", data_pb2.RETURN_UPDATED_NEW, one={"N": "1"})
+
+
+def query(**asked):
+    asked = data_pb2.RangeRead(key_names=["k"], **asked)
+    return data_pb2.Operation(kind=data_pb2.RANGE_STRONG, partition=1, table_id=TABLE_ID, range=asked)
+
+
+def together(kind, actions, partitions=(1,)):
+    request = data_pb2.Transaction(id=b"\x7f" * 16, partitions=partitions, actions=actions)
+    return data_pb2.Operation(kind=kind, partition=1, key=request.id, item=request.SerializeToString())
+
+
+def batch(keys):
+    writes = [put(item(key, n=1)) for key in keys]
+    rows = data_pb2.Rows(keys=[one.key for one in writes], items=[one.item for one in writes]).SerializeToString()
+    return data_pb2.Operation(kind=data_pb2.WRITE_ROWS, partition=1, table_id=TABLE_ID, item=rows)
+
+
+def counter_in(result):
+    return int(orjson.loads(record_json(result.item))["n"]["N"])
+
+
+class SlowDisks:
+    """Partition 1 with the items KEYS, which are only on disk, and the item `hot`, which its leader has cached."""
+
+    def __init__(self, read_s=READ_S, indexes=(), **replication):
+        self.cluster = cluster = QuietCluster(replication=ReplicationSettings(**replication))
+        begin(cluster, indexes)
+        self.leader = cluster.leader(1)
+        self.replica = self.leader.host.replicas[1]
+        self.router = cluster.fake_router(self.leader)
+        self.results(*[put(item(key, v="a", n=0)) for key in (*KEYS, "hot")], after_s=0.3)
+        for machine in cluster.machines.values():
+            machine.store.cached = RecentLoads(machine.clock.wall_ms)
+        self.results(operation(GET_STRONG, "hot"), after_s=FAST_S)
+        for machine in cluster.machines.values():
+            machine.disk_read_s = (read_s, read_s)
+
+    def results(self, *operations, after_s):
+        numbers = self.router.submit(*operations)
+        self.cluster.run(after_s)
+        return [self.router.result(number) for number in numbers]
+
+    def propose(self, **entry):
+        self.replica.propose_own(log_pb2.LogEntry(**entry))
+        self.leader.host.wake(1)
+        self.cluster.run(FAST_S)
+
+    def open_stream(self):
+        opened = {"table_id": TABLE_ID, "view": {"old_image": True}}
+        self.propose(version=STREAM_ENTRY_VERSION, stream_commands=[{"stream_id": STREAM, "open": opened}])
+        self.cluster.settle(1)
+
+    def after_load(self, asked):
+        """Return the result of an operation that waits for the disk. Other operations must be fast meanwhile."""
+        (number,) = self.router.submit(asked)
+        hits = operation(GET_STRONG, "hot"), operation(GET_EVENTUAL, "hot"), counting("hot")
+        assert [result.status for result in self.results(*hits, after_s=FAST_S)] == [OK] * 3
+        assert number not in self.router.statuses
+        (session,) = self.leader.host.sessions
+        assert session.waiting_for_disk == (asked.kind != data_pb2.RANGE_STRONG)
+        self.cluster.run(self.leader.machine.disk_read_s[1])
+        assert self.replica.in_flight == session.waiting_for_disk == 0
+        return self.router.result(number)
+
+
+@pytest.mark.parametrize(
+    "asked",
+    [
+        operation(GET_STRONG, KEYS[0]),
+        operation(GET_EVENTUAL, KEYS[0]),
+        query(limit=3),
+        counting(KEYS[0]),
+        together(data_pb2.TRANSACT, map(counting, KEYS)),
+        together(data_pb2.READ_TOGETHER, [operation(GET_STRONG, key) for key in KEYS], partitions=(1, 2)),
+    ],
+    ids=lambda asked: data_pb2.OperationKind.Name(asked.kind),
+)
+def test_a_miss_takes_one_disk_read_and_delays_no_hit(asked):
+    result = SlowDisks().after_load(asked)
+    assert result.status == OK
+    assert b'"n":{"N":' in result.item
+
+
+def test_a_read_that_outlasts_the_election_timeout_causes_no_election():
+    disks = SlowDisks(read_s=2.5)
+    term = disks.replica.group.term
+    assert counter_in(disks.after_load(operation(GET_STRONG, KEYS[0]))) == 0
+    assert disks.cluster.settle(1).host.group(1).term == term
+
+
+def test_a_read_that_joins_a_running_load_sees_the_writes_before_it():
+    disks = SlowDisks()
+    disks.router.submit(operation(GET_STRONG, KEYS[0]))
+    assert disks.results(put(item(KEYS[0], n=5)), after_s=FAST_S)[0].status == OK
+    assert counter_in(disks.results(operation(GET_STRONG, KEYS[0]), after_s=READ_S)[0]) == 5
+
+
+def test_neither_a_retry_nor_a_later_write_overtakes_a_write_that_waits():
+    disks, first, repeat = SlowDisks(), counting(KEYS[0]), counting(KEYS[0])
+    first.request_id = repeat.request_id = bytes(16)
+    repeat.is_repeat = True
+    results = disks.results(first, put(item(KEYS[0], n=10)), repeat, counting(KEYS[0]), after_s=READ_S + FAST_S)
+    assert [result.item for result in results] == [b'{"n":{"N":"1"}}', b"", b'{"n":{"N":"1"}}', b'{"n":{"N":"11"}}']
+    assert disks.leader.host.memory.used_bytes == 0
+
+
+def test_a_write_that_waits_too_long_is_refused_and_its_retry_is_a_hit():
+    disks = SlowDisks(read_s=1.0)
+    assert disks.after_load(counting(KEYS[0])).status == OVERLOADED
+    assert disks.results(counting(KEYS[0]), after_s=FAST_S)[0].item == b'{"n":{"N":"1"}}'
+
+
+def test_a_write_that_waits_too_long_cannot_hide_behind_a_younger_one():
+    queue, session = WriteQueue(10, NodeWrites(1 << 20)), RouterSession(lambda _: None)
+    for now, key in enumerate(KEYS[:2]):
+        queue.add(session, counting(key))
+        queue.expire_waiting(float(now))
+        queue.park(queue.next_batch(), 0)
+    queue.unpark_all()
+    assert [late for _, late, _ in queue.expire_waiting(1.1)] == [counting(KEYS[0])]
+
+
+def test_an_acceptor_loads_the_slots_of_a_read_together():
+    def journal(**request):
+        encoded = journal_pb2.JournalRequest(member_id=1, **request).SerializeToString()
+        return operation(data_pb2.JOURNAL, "hot", item=encoded)
+
+    disks = SlowDisks(read_s=0.1)
+    disks.results(journal(open=True), after_s=0.1 + FAST_S)
+    (result,) = disks.results(journal(read={"after_slot": 10, "until_slot": 20}), after_s=0.1 + FAST_S)
+    assert journal_pb2.JournalReply.FromString(result.item).until_slot == 20
+
+
+def test_a_leader_that_steps_down_refuses_the_writes_that_wait():
+    disks = SlowDisks()
+    (number,) = disks.router.submit(counting(KEYS[0]))
+    disks.cluster.run(FAST_S)
+    disks.leader.host.start_transfer(1, None)
+    for seconds in (READ_S / 2, READ_S):
+        disks.cluster.run(seconds)
+        assert [result.status for result in disks.router.results if result.id == number] == [NOT_LEADER]
+    assert disks.replica.in_flight == 0
+
+
+def split(disks):
+    first_hash = operation(GET_STRONG, KEYS[0]).key[:16]
+    disks.replica.leadership.split.start(log_pb2.Split(child=9, first_hash=first_hash), 0.0)
+    disks.leader.host.wake(1)
+
+
+@pytest.mark.parametrize(
+    ("change", "status"),
+    [(split, data_pb2.MOVED), (lambda disks: disks.propose(drop_tables=[{"table_id": TABLE_ID}]), data_pb2.TABLE_GONE)],
+)
+def test_operations_notice_that_their_rows_left_during_the_load(change, status):
+    disks = SlowDisks()
+    numbers = disks.router.submit(operation(GET_STRONG, KEYS[0]), query(), counting(KEYS[1]))
+    disks.cluster.run(FAST_S)
+    change(disks)
+    disks.cluster.run(READ_S)
+    assert [disks.router.statuses[number] for number in numbers] == [status] * 3
+
+
+def test_reads_of_a_replica_that_is_deleted_during_the_load_are_refused():
+    disks, scan = SlowDisks(), query()
+    follower, scan.kind = disks.cluster.follower(1), data_pb2.RANGE_EVENTUAL
+    router = disks.cluster.fake_router(follower)
+    disks.cluster.silence(follower.node_id)
+    disks.cluster.run(FAST_S)
+    router.submit(operation(GET_EVENTUAL, KEYS[0]), scan)
+    follower.host.manager.close(1)
+    disks.cluster.run(READ_S + FAST_S)
+    assert [result.status for result in router.results] == [data_pb2.WRONG_PARTITION] * 2
+
+
+@pytest.mark.parametrize("asked", [{}, {"backward": True}, {"limit": 10}, {"limit": 10, "count_only": True}])
+@pytest.mark.parametrize("uses_index", [False, True])
+def test_a_page_that_needs_several_loads_equals_the_cached_page(asked, uses_index):
+    disks = SlowDisks(indexes=INITIAL_INDEXES)
+    local = next(index for index in INITIAL_INDEXES if index.kind == catalog_pb2.INDEX_LOCAL)
+    asked = query(index_id=local.index_id * uses_index, **asked)
+    (cold,) = disks.results(asked, after_s=4 * READ_S + FAST_S)
+    (cached,) = disks.results(asked, after_s=FAST_S)
+    cached.id = cold.id
+    assert cold == cached
+    assert cold.count == (asked.range.limit or len(KEYS) + 1)
+
+
+def test_a_write_that_misses_loads_its_collection_size_too_and_keeps_the_indexes_correct():
+    disks = SlowDisks(read_s=0.1, indexes=INITIAL_INDEXES)
+    results = disks.results(*[put(item(key, v="longer", n=7)) for key in KEYS], after_s=0.1 + FAST_S)
+    assert {result.status for result in results} == {OK}
+    feed_all(disks.cluster)
+    check(disks.cluster)
+
+
+@pytest.mark.parametrize(
+    "asked", [put(item(KEYS[0], n=1)), batch(KEYS), together(data_pb2.TRANSACT, [put(item(KEYS[0], n=1))])]
+)
+def test_every_replica_loads_the_old_item_of_a_stream_record_before_it_applies_the_write(asked):
+    disks = SlowDisks()
+    disks.open_stream()
+    (number,) = disks.router.submit(asked)
+    disks.cluster.run(READ_S - FAST_S)
+    assert number not in disks.router.statuses
+    disks.cluster.run(READ_S)
+    follower = disks.cluster.follower(1).host.replicas[1]
+    assert disks.router.statuses[number] == OK
+    assert follower.group.applied_index < follower.group.commit_index
+    disks.cluster.settle(1)
+    ((_, _, row),) = follower.state.history.streams[STREAM].rows_from(0)
+    assert next(iter(decode_changes(row)))[3] == encode_record(item(KEYS[0], v="a", n=0))
+
+
+def test_a_follower_whose_loads_do_not_end_keeps_its_log_short():
+    disks = SlowDisks(read_s=60.0, log_entries_kept=8)
+    disks.open_stream()
+    for _ in range(50):
+        disks.results(counting("hot"), after_s=FAST_S)
+    follower = disks.cluster.follower(1).host.group(1)
+    assert follower.applied_index < follower.commit_index
+    assert len(follower.journal) < 25
+
+
+def test_too_many_misses_are_refused_while_hits_are_served():
+    misses = [operation(GET_EVENTUAL, KEYS[0]) for _ in range(GETS_WAITING_MAX + 1)]
+    disks = SlowDisks()
+    numbers = disks.router.submit(*misses, operation(GET_EVENTUAL, "hot"))
+    disks.cluster.run(FAST_S)
+    assert [disks.router.statuses.get(number) for number in numbers[-3:]] == [None, OVERLOADED, OK]
+
+
+@pytest.mark.parametrize(("read_s", "batch_keys"), [(0.0, BATCH_KEYS_MAX), (0.1, 1)])
+def test_keys_share_a_thread_only_while_reads_are_fast(read_s, batch_keys):
+    clock, batches, jobs, soon = ManualClock(), [], [], []
+    reads = DiskReads(batches.append, lambda *job: jobs.append(job), soon.append, clock.monotonic)
+    reads.load([Miss(Family.DATA, b"%d" % number) for number in range(100)], pytest.fail)
+    soon.pop()()
+    assert len(jobs) == THREADS_MAX
+    clock.advance(read_s)
+    work, ended = jobs[0]
+    ended(work())
+    jobs[THREADS_MAX][0]()
+    assert list(map(len, batches)) == [1, batch_keys]
