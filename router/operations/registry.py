@@ -21,6 +21,7 @@ from router import limits
 from router.operations.admission import LARGE_READS, Admission
 from router.operations.batch_get import batch_get_item
 from router.operations.batch_write import batch_write_item
+from router.operations.bodies import parse_body
 from router.operations.call import Authorize, Call, NeedsCatalog, Services, refuse_checked_callers
 from router.operations.control_plane import CONTROL_OPERATIONS
 from router.operations.create_table import create_table
@@ -181,7 +182,7 @@ class Operations:
         self._admission = admission
         self._authorize = authorize
         self._reader = reader
-        self._loads: Callable[[bytes], Any] = orjson.loads
+        self._loads: Callable[[bytes], Any] = parse_body
         self._large: Callable[[Call], None] | None = None
         self._large_calls: LargeCalls | None = None
         entries = {
