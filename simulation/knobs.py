@@ -11,6 +11,7 @@ import random
 from dataclasses import dataclass, field, replace
 
 from replication.group import ReplicationSettings
+from simulation.disks.cache_misses import CacheMisses, cache_misses_of
 from topology.settings.archive import ArchiveSettings
 from topology.settings.cluster import MembershipSettings, StreamSettings
 from topology.settings.regions import RegionSettings
@@ -183,9 +184,7 @@ class Knobs:
     disk_bytes: int = 1 << 40
     # Whether disks and machines fail independently, so that groups may lose writes or stop permanently.
     may_lose: bool = False
-    # The longest time that a disk read takes, and how long its rows then stay cached. With 0, all rows are cached.
-    disk_read_s: float = 0.0
-    cached_ms: int = 0
+    cache_misses: CacheMisses | None = None
     # One of AIMS, or empty.
     aimed_at: str = ""
 
@@ -420,17 +419,8 @@ def with_expiry(drawn: Knobs, randomness: random.Random) -> Knobs:
 
 def with_operators(drawn: Knobs, seed: int, splits: bool | None = None) -> Knobs:
     """Add the seed's node changes, encryption, splits and cache misses to `drawn`."""
-    drawn = with_cache_misses(drawn, seed)
+    drawn = replace(drawn, cache_misses=cache_misses_of(seed))
     return with_splits(with_encryption(with_node_changes(drawn, seed), seed), seed, splits)
-
-
-def with_cache_misses(drawn: Knobs, seed: int) -> Knobs:
-    """Make rows drop out of the cache in a third of the seeds, so that requests keep waiting for disk reads."""
-    draw = random.Random(f"{seed}/cache misses")
-    if draw.random() >= 1 / 3:
-        return drawn
-    disk_read_s = draw.choice((0.002, 0.02, 0.1))
-    return replace(drawn, disk_read_s=disk_read_s, cached_ms=int(disk_read_s * draw.choice((20_000, 100_000))))
 
 
 def with_encryption(drawn: Knobs, seed: int) -> Knobs:

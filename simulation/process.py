@@ -78,8 +78,8 @@ class Process(Incarnation):
         # Steps of store rewrites with a new key, counted by simulation.services.
         self.rewrite_steps = 0
         keys = StoreKeys(machine.keys_file, RootKey(machine.root_key_file, machine.key_randomness.randbytes))
-        if machine.knobs.cached_ms:
-            machine.store.cached = RecentLoads(machine.clock.wall_ms, machine.knobs.cached_ms)
+        if misses := machine.knobs.cache_misses:
+            machine.store.cached = RecentLoads(machine.clock.wall_ms, misses.cached_ms)
         raw: Any = machine.store
         if machine.knobs.encryption is not Encryption.NONE:
             raw = WatchedStore(raw, partial(machine.checks.plaintext.check_pair, f"{self.node_id} writes"))
@@ -276,7 +276,7 @@ class Machine:
         # The duration of work that a real node does in a thread.
         self.compute_s = 0.02
         # The shortest and the longest duration of a disk read.
-        self.disk_read_s = (0.0, knobs.disk_read_s)
+        self.disk_read_s = (0.0, knobs.cache_misses.read_s if knobs.cache_misses else 0.0)
         self.slow_syncs_until = 0.0
         self.crashes = 0
         self.on_start: list[Callable[[Process], None]] = []

@@ -11,7 +11,7 @@ TTL was disabled or uses another attribute.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
 import orjson
@@ -22,8 +22,8 @@ from dynamo.values import decode_item
 from node.hosting.host import NodeHost
 from node.hosting.replica import Replica
 from node.leader.leadership import Leadership
-from node.machine.state import PartitionState
 from node.storage import keyspace
+from replication.ports import NotCached
 from runtime.clock import Clock
 from runtime.logs import get_logger
 from runtime.steady_clock import SteadyClock
@@ -70,27 +70,36 @@ def expiring_tables(catalog: catalog_pb2.Catalog) -> list[ExpiringTable]:
 
 
 def sweep_slice(
-    state: PartitionState,
+    scan: Callable[[bytes, bytes], Iterator[tuple[bytes, bytes]]],
     table: ExpiringTable,
     cursor: bytes,
     now_s: int,
     monotonic: Callable[[], float],
     ends_at: float,
 ) -> Slice:
-    """Scan rows from the logical key `cursor`, until the time `ends_at` or EXPIRES_IN_FLIGHT_MAX expired items."""
+    """Scan rows from the logical key `cursor`, until the time `ends_at` or EXPIRES_IN_FLIGHT_MAX expired items.
+
+    The slice also ends at a row that is not cached. Raises NotCached if that is its first row.
+    """
     expired: list[bytes] = []
     start, end = keyspace.table_range(table.table_id)
     head = keyspace.PREFIX_BYTES + len(start)
     mark = table.mark
-    for number, (key, record) in enumerate(state.scan(cursor, end), start=1):
-        is_decoded = may_be_expired(record, mark, now_s)
-        if is_decoded and is_expired(decode_item(record_json(record)), table.attribute, now_s):
-            expired.append(key[head:])
-        elif not is_decoded and number % _ROWS_PER_CLOCK_CHECK:
-            continue
-        if len(expired) >= EXPIRES_IN_FLIGHT_MAX or monotonic() >= ends_at:
-            # Resume at the smallest key after `key`.
-            return Slice(expired, key[keyspace.PREFIX_BYTES :] + b"\0")
+    key = b""
+    try:
+        for number, (key, record) in enumerate(scan(cursor, end), start=1):
+            is_decoded = may_be_expired(record, mark, now_s)
+            if is_decoded and is_expired(decode_item(record_json(record)), table.attribute, now_s):
+                expired.append(key[head:])
+            elif not is_decoded and number % _ROWS_PER_CLOCK_CHECK:
+                continue
+            if len(expired) >= EXPIRES_IN_FLIGHT_MAX or monotonic() >= ends_at:
+                # Resume at the smallest key after `key`.
+                return Slice(expired, key[keyspace.PREFIX_BYTES :] + b"\0")
+    except NotCached:
+        if not key:
+            raise
+        return Slice(expired, key[keyspace.PREFIX_BYTES :] + b"\0")
     return Slice(expired, None)
 
 
@@ -164,9 +173,16 @@ class ExpirySweeper:
                 log.warning("expiry_waits_for_room_in_history", partition=group_id, table=table.table_id)
                 break
             now_s = self._clock.wall_ms() // 1000 if as_of_s is None else as_of_s
-            expired, cursor = sweep_slice(
-                partition.state, table, cursor, now_s, self._clock.monotonic, self._slice_ends_at
-            )
+            try:
+                expired, cursor = sweep_slice(
+                    partition.state.scan_cached, table, cursor, now_s, self._clock.monotonic, self._slice_ends_at
+                )
+            except NotCached as missed:
+                loaded = asyncio.Event()
+                self._host.disk_reads.load(missed.misses, loaded.set)
+                await loaded.wait()
+                self._slice_ends_at = self._clock.monotonic() + SLICE_S
+                continue
             if expired:
                 deleted += await self._expire(group_id, partition, table, expired, now_s)
             if expired or cursor is not None or self._clock.monotonic() >= self._slice_ends_at:

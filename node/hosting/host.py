@@ -67,8 +67,7 @@ class NodeHost:
         self.space = DiskSpace(settings.node_id, clock.monotonic)
         self._known_catalog = KnownCatalog()
         self.directory = NodeDirectory(settings.node_id, settings.address, settings.founders, store)
-        self._links = links
-        self._loop = loop
+        self._links, self._loop = links, loop
         self._monotonic = clock.monotonic
         self.stop_process = stop_process
         self.disk_reads = DiskReads(store.load, self._read_in_thread, loop.call_soon, clock.monotonic)

@@ -20,6 +20,7 @@ from node.leader.proposals import EntryCallback
 from node.machine.state import PartitionState
 from node.storage import keyspace
 from node.storage.errors import StoreError
+from replication.ports import NotCached
 from replication.raft.replica import RaftReplica
 from runtime.logs import get_logger
 from wire import data_pb2, log_pb2
@@ -219,13 +220,17 @@ class IndexLeader:
     ) -> EntryCallback | None:
         """Add a backfill step to the turn's last entry. Returns the entry's callback, or None if no step was added.
 
-        `newest` maps a logical key and its stored value to its latest value.
+        `newest` maps a logical key and its stored value to its latest value. After NotCached, the backfill pauses until
+        `rows_loaded` is called.
         """
         index_id = self._next_to_fill() if self._state.unfinished_backfills else None
         if index_id is None:
             return None
         try:
             step = self._next_step(index_id, newest)
+        except NotCached:
+            self._backfilling = True
+            raise
         except StoreError:
             raise
         except Exception as error:
@@ -251,7 +256,7 @@ class IndexLeader:
         rate = self._cluster.backfill_rate(index_id)
         return next_step(
             self._definition(table_id, index_id),
-            self._state.rows_after(table_id, cursor),
+            self._state.rows_after(table_id, cursor, cached=True),
             lambda key, stored: newest(keyspace.item_key(table_id, key), stored),
             cursor,
             self._cluster.locate,
@@ -274,6 +279,9 @@ class IndexLeader:
 
     def _definition(self, table_id: int, index_id: int) -> IndexDefinition:
         return next(index for index in self._state.indexes[table_id] if index.index_id == index_id)
+
+    def rows_loaded(self) -> None:
+        self._backfilling = False
 
     def _step_ended(self, _committed: bool) -> None:
         self._backfilling = False

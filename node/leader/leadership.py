@@ -296,12 +296,20 @@ class Leadership:
         if self._writes.is_full or not self.indexing.wants_step():
             return proposal
         proposal = self._next_if_full(proposal, now)
-        ended = self.indexing.add_step(proposal.entry, self.pending.newest_or)
+        try:
+            ended = self.indexing.add_step(proposal.entry, self.pending.newest_or)
+        except NotCached as missed:
+            self._disk_reads.load(missed.misses, self._resume_backfill)
+            return proposal
         if ended is not None:
             proposal.size += proposal.entry.backfill_steps[-1].ByteSize()
             proposal.holds_own = True
             proposal.ended.append(ended)
         return proposal
+
+    def _resume_backfill(self) -> None:
+        self.indexing.rows_loaded()
+        self._wake()
 
     def _handle_without_evaluation(
         self, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation

@@ -364,11 +364,11 @@ class PartitionState:
             raise KeyError(f"partition {self.group_id}: the outbox has no record {sequence} for partition {target}")
         return change_in(value)
 
-    def rows_after(self, table_id: int, key: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """The rows of a table after `key`, in order. The keys do not include the table id."""
+    def rows_after(self, table_id: int, key: bytes, *, cached: bool = False) -> Iterator[tuple[bytes, bytes]]:
+        """The rows of a table after `key`, in order. The keys do not include the table id. See `scan_cached`."""
         start = keyspace.item_key(table_id, key + b"\x00" if key else b"")
         _, end = keyspace.table_range(table_id)
-        for physical_key, value in self.scan(start, end):
+        for physical_key, value in self.scan_cached(start, end) if cached else self.scan(start, end):
             yield physical_key[keyspace.ITEM_HEAD_BYTES :], value
 
     # ------------------------------------------------------------------ request ids

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from node.base.interfaces import Compute
 from node.machine.state import PartitionState
@@ -19,10 +19,11 @@ from replication.ports import Miss, NotCached
 from wire import data_pb2
 
 THREADS_MAX: Final = 16
-# Handing work to a thread costs more than a read from the page cache. So a thread takes as many keys at once as it can
-# read in BATCH_S, judging by the last load. On a slow disk, each key gets its own thread.
-BATCH_S: Final = 0.005
-BATCH_KEYS_MAX: Final = 16
+# Handing work to a thread costs more than a read from the page cache. So a thread takes several keys at once. Their
+# number grows by one after a fast load, and falls to what fits into BATCH_S after a slow one. On a slow disk, each key
+# therefore gets its own thread.
+BATCH_S: Final = 0.01
+BATCH_KEYS_MAX: Final = 32
 # While this many gets wait for the disk, further gets that miss are rejected as OVERLOADED. Writes and range reads are
 # limited by their own queues.
 GETS_WAITING_MAX: Final = 2048
@@ -76,15 +77,22 @@ class DiskReads:
             while queue and len(batch) < self._batch_keys and not (batch[0].end or queue[0].end):
                 batch.append(queue.popleft())
             self._threads += 1
-            self._in_thread(partial(self._load, batch), partial(self._ended, batch, self._monotonic()))
+            self._in_thread(partial(self._timed_load, batch), partial(self._ended, batch))
 
-    def _ended(self, batch: list[Miss], started_s: float, outcome: object) -> None:
-        if isinstance(outcome, Exception):
-            raise outcome
+    def _timed_load(self, batch: list[Miss]) -> float:
+        started_s = self._monotonic()
+        self._load(batch)
+        return self._monotonic() - started_s
+
+    def _ended(self, batch: list[Miss], took_s: Any) -> None:
+        if isinstance(took_s, Exception):
+            raise took_s
         self._threads -= 1
         self.loads_total += len(batch)
-        each_s = max((self._monotonic() - started_s) / len(batch), BATCH_S / BATCH_KEYS_MAX)
-        self._batch_keys = round(BATCH_S / each_s)
+        if took_s <= BATCH_S:
+            self._batch_keys = min(BATCH_KEYS_MAX, self._batch_keys + 1)
+        else:
+            self._batch_keys = int(len(batch) * BATCH_S / took_s)
         for miss in batch:
             for waiter in self._waiters.pop(miss):
                 waiter.missing -= 1

@@ -24,6 +24,7 @@ from typing import Any, Final
 
 import rocksdict
 
+from node.storage.cached_reads import CachedReads
 from node.storage.damage_errors import store_error
 from node.storage.errors import StoreDamaged, StoreError
 from node.storage.flushing import IN_SLOT_FROM, FlushSlots
@@ -31,7 +32,6 @@ from node.storage.integrity import find_gap, find_lost_families
 from node.storage.iterators import walk, walk_back
 from node.storage.linked_folder import LinkedFolder
 from node.storage.read_ahead import ReadAhead
-from node.storage.recent_loads import RecentLoads
 from node.storage.sync_mark import KeptLogs, SyncedMark, synced_sequence
 from replication.ports import Family, FrozenScan, Miss
 from runtime.clock import SystemClock
@@ -168,8 +168,6 @@ class RocksStore(_RocksReader):
         self._large_from_bytes, self._is_large = _FILES_OF_LARGE_STORE * memtable_bytes, False
         if damage := _silent_damage(folder):
             raise StoreDamaged(damage)
-        self._recent = RecentLoads(wall_ms)
-        self._read_ahead = ReadAhead(folder, self.property_text, block_cache_bytes)
         cache = rocksdict.Cache(block_cache_bytes)
         # Keep the log files, because opening a store rewrites them, which would destroy any evidence of damage.
         logs = KeptLogs(folder)
@@ -189,24 +187,13 @@ class RocksStore(_RocksReader):
         except Exception as error:
             self._mark.close()
             raise store_error(error, f"cannot open the store in {folder}") from error
-        recovered = self._db.latest_sequence_number()
         # Describes the loss if the store is consistent but lacks its last synced writes. Otherwise empty.
-        self.cut = ""
-        if recovered < self._mark.sequence:
-            self.cut = (
-                f"the write-ahead log in {folder} ends at {recovered}, but it was synced up to {self._mark.sequence}: "
-                "either syncs on this machine do not reach the disk, or acknowledged writes are in a damaged or "
-                f"missing log file (the log is kept in {logs.folder})"
-            )
-            if not allows_truncated_log:
-                self._mark.close()
-                self._db.close()
-                raise StoreDamaged(self.cut)
-        else:
-            logs.drop()
+        self.cut = self._check_log_end(logs, allows_truncated_log)
         self._families = [self._db.get_column_family(_NAMES[family]) for family in Family]
         self._handles = [self._db.get_column_family_handle(_NAMES[family]) for family in Family]
         self._batch = rocksdict.WriteBatch(raw_mode=True)
+        read_ahead = ReadAhead(folder, self.property_text, block_cache_bytes)
+        self._cached = CachedReads(self, self._families, read_ahead, wall_ms)
         try:
             self._families[Family.DATA].set_options(_CACHE_WHAT_IS_FLUSHED)
             self._size_flushes()
@@ -214,30 +201,31 @@ class RocksStore(_RocksReader):
             self.close()
             raise store_error(error, f"cannot open the store in {folder}") from error
 
+    def _check_log_end(self, logs: KeptLogs, allows_truncated_log: bool) -> str:
+        """Describe the synced writes that the opened store lacks, or raise StoreDamaged if that is not allowed."""
+        recovered, synced = self._db.latest_sequence_number(), self._mark.sequence
+        if recovered >= synced:
+            logs.drop()
+            return ""
+        loss = (
+            f"the write-ahead log in {self._folder} ends at {recovered}, but it was synced up to {synced}: "
+            "either syncs on this machine do not reach the disk, or acknowledged writes are in a damaged or "
+            f"missing log file (the log is kept in {logs.folder})"
+        )
+        if not allows_truncated_log:
+            self._mark.close()
+            self._db.close()
+            raise StoreDamaged(loss)
+        return loss
+
     def get_cached(self, family: Family, key: bytes) -> bytes | None:
-        # This is a get that searches only the memtables and the block cache.
-        found: Any = self._families[family].key_may_exist(key, True)
-        value: bytes | None = found[1]
-        # An empty value proves nothing: RocksDB also returns one if an index block is not cached.
-        if value:
-            return value
-        # RocksDB reports an error as an absent key. A get tells them apart, and needs no more than the cached blocks.
-        return self._recent.get(self, family, key) if found[0] else self.get(family, key)
+        return self._cached.get(family, key)
 
     def scan_cached(self, family: Family, start: bytes, end: bytes, backward: bool) -> Iterator[tuple[bytes, bytes]]:
-        return self._recent.scan(self, family, start, end, backward)
+        return self._cached.scan(family, start, end, backward)
 
     def load(self, misses: list[Miss]) -> None:
-        keys: dict[Family, list[Any]] = {}
-        for miss in misses:
-            if miss.end:
-                self._recent.add_range(miss.family, *self._read_ahead.load(miss))
-            else:
-                keys.setdefault(miss.family, []).append(miss.key)
-        for family, of_family in keys.items():
-            with contextlib.suppress(Exception):
-                self._families[family].get(of_family)
-            self._recent.add_keys(family, of_family)
+        self._cached.load(misses)
 
     def freeze(self, family: Family) -> FrozenScan:
         """Return a function that scans the family as it is now, unaffected by later writes."""

@@ -45,7 +45,7 @@ def read_index(path: Path) -> TableIndex:
     except (IndexError, OverflowError, struct.error, cramjam.DecompressionError) as error:
         raise ValueError(f"{path} has no valid index") from error
     index = TableIndex([key for key, _ in entries[:-1]], [0, *(end for _, end in entries)])
-    if index.offsets != sorted(index.offsets) or index.offsets[-1] > index_offset:
+    if index != (sorted(index.separators), sorted(index.offsets)) or index.offsets[-1] > index_offset:
         raise ValueError(f"{path} has no valid index")
     return index
 

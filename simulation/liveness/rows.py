@@ -193,7 +193,7 @@ def _expiries(view: ClusterSnapshot) -> Samples:
                 keyspace.table_range(table.table_id)[0],
                 view.leaders[group_id].machine.clock.wall_ms() // 1000,
             )
-            if expired := sweep_slice(state, table, start, now_s, lambda: 0.0, math.inf).expired:
+            if expired := sweep_slice(state.scan, table, start, now_s, lambda: 0.0, math.inf).expired:
                 is_healthy = view.can_serve and view.has_steady_clocks and not state.history.is_full
                 measure = tuple(expired), view.group(group_id).term
                 yield Sample(f"table {table.table_id} in partition {group_id}", measure, is_healthy)

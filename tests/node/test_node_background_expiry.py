@@ -24,6 +24,7 @@ from node.machine.entries import LOG_ENTRY_VERSION
 from node.machine.state import PartitionState
 from node.storage import keyspace
 from node.storage.in_memory import MemoryStore
+from node.storage.recent_loads import RecentLoads
 from runtime.clock import ManualClock, SkewedClock
 from runtime.hybrid_clock import HybridClock
 from simulation.process import Process
@@ -60,7 +61,7 @@ def swept(state: PartitionState, clock: ManualClock, *, row_s: float = 0.0) -> l
     slices = []
     cursor: bytes | None = keyspace.table_range(TABLE.table_id)[0]
     while cursor is not None:
-        expired, cursor = sweep_slice(state, TABLE, cursor, NOW_S, monotonic, clock.monotonic() + SLICE_S)
+        expired, cursor = sweep_slice(state.scan, TABLE, cursor, NOW_S, monotonic, clock.monotonic() + SLICE_S)
         slices.append(expired)
     return slices
 
@@ -178,6 +179,13 @@ def test_a_sweep_deletes_everything_that_is_expired(cluster: QuietCluster) -> No
     leader = cluster.leader(1)
     assert whole_sweep(cluster, leader).deleted == EXPIRED_ITEMS
     assert items_left(leader) == 0
+
+
+def test_a_sweep_loads_its_rows_in_threads(cluster: QuietCluster) -> None:
+    leader = cluster.leader(1)
+    leader.machine.store.cached = RecentLoads(leader.machine.clock.wall_ms)
+    assert whole_sweep(cluster, leader).deleted == EXPIRED_ITEMS
+    assert leader.host.disk_reads.loads_total > EXPIRED_ITEMS, "the ranges, in addition to each deleted item"
 
 
 def test_a_partition_that_changes_its_leader_during_a_sweep_is_reported_as_unswept(cluster: QuietCluster) -> None:

@@ -254,6 +254,19 @@ def test_a_follower_whose_loads_do_not_end_keeps_its_log_short():
     assert len(follower.journal) < 25
 
 
+def test_a_backfill_waits_for_its_rows_and_then_completes():
+    disks = SlowDisks(indexes=INITIAL_INDEXES)
+    added = catalog_pb2.Index()
+    added.CopyFrom(next(index for index in INITIAL_INDEXES if index.kind == catalog_pb2.INDEX_GLOBAL))
+    added.index_id = 98
+    begin(disks.cluster, [added], backfill=True)
+    assert disks.replica.state.unfinished_backfills
+    disks.results(counting("hot"), after_s=READ_S + FAST_S)
+    disks.cluster.run(2 * READ_S)
+    feed_all(disks.cluster)
+    check(disks.cluster, added)
+
+
 def test_too_many_misses_are_refused_while_hits_are_served():
     misses = [operation(GET_EVENTUAL, KEYS[0]) for _ in range(GETS_WAITING_MAX + 1)]
     disks = SlowDisks()
@@ -262,15 +275,18 @@ def test_too_many_misses_are_refused_while_hits_are_served():
     assert [disks.router.statuses.get(number) for number in numbers[-3:]] == [None, OVERLOADED, OK]
 
 
-@pytest.mark.parametrize(("read_s", "batch_keys"), [(0.0, BATCH_KEYS_MAX), (0.1, 1)])
-def test_keys_share_a_thread_only_while_reads_are_fast(read_s, batch_keys):
-    clock, batches, jobs, soon = ManualClock(), [], [], []
-    reads = DiskReads(batches.append, lambda *job: jobs.append(job), soon.append, clock.monotonic)
-    reads.load([Miss(Family.DATA, b"%d" % number) for number in range(100)], pytest.fail)
+def test_keys_share_a_thread_only_while_reads_are_fast():
+    clock, sizes, jobs, soon = ManualClock(), [], [], []
+
+    def load(batch):
+        sizes.append(len(batch))
+        clock.advance(len(batch) * read_s)
+
+    reads = DiskReads(load, lambda *job: jobs.append(job), soon.append, clock.monotonic)
+    reads.load([Miss(Family.DATA, b"%d" % number) for number in range(3000)], pytest.fail)
     soon.pop()()
-    assert len(jobs) == THREADS_MAX
-    clock.advance(read_s)
-    work, ended = jobs[0]
-    ended(work())
-    jobs[THREADS_MAX][0]()
-    assert list(map(len, batches)) == [1, batch_keys]
+    for read_s, size in ((0.0, BATCH_KEYS_MAX), (0.1, 1)):
+        for _ in range(THREADS_MAX + BATCH_KEYS_MAX):
+            work, ended = jobs.pop(0)
+            ended(work())
+        assert (len(jobs), sizes[-1]) == (THREADS_MAX, size), read_s

@@ -377,7 +377,7 @@ def test_a_random_page_matches_a_sorted_list(
     units: int,
 ) -> None:
     folder = tmp_path_factory.mktemp("page")
-    store: Store = RocksStore(folder, memtable_bytes=1 << 20) if kind == "rocks" else MemoryStore()
+    store = open_store(kind, folder)
     try:
         shelf = Shelf(store)
         for key, length in rows.items():

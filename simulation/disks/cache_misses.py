@@ -1,0 +1,22 @@
+"""Chooses the seeds in which rows keep dropping out of the cache, so that requests wait for disk reads."""
+
+from __future__ import annotations
+
+import random
+from typing import NamedTuple
+
+
+class CacheMisses(NamedTuple):
+    """The longest time that a disk read takes, and how long its rows stay cached at most."""
+
+    read_s: float
+    cached_ms: int
+
+
+def cache_misses_of(seed: int) -> CacheMisses | None:
+    """Return None for two thirds of the seeds, in which all rows are always cached."""
+    draw = random.Random(f"{seed}/cache misses")
+    if draw.random() >= 1 / 3:
+        return None
+    read_s = draw.choice((0.002, 0.02, 0.1))
+    return CacheMisses(read_s, int(read_s * draw.choice((20_000, 100_000))))
