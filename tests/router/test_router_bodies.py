@@ -16,7 +16,7 @@ VALUES = [
     *(b"%d" % number for number in (2**63, 2**64 - 1, 2**64, -(2**63), -(2**63) - 1, 10**400)),
     *rb'"" "null" "\ud800" "\udc00" "\ud83d\ude00" "\u0000" "\x" "\/" {"a":1,"a":2} [1,] {} {1:2}'.split(),
     *(b'"%b"' % text for text in (b"\xff", b"\xed\xa0\x80", b"\xc0\x80", b"\n", b"\x7f", "é€😀".encode())),
-    *(b"[" * depth + b"]" * depth for depth in (150, 300, 2000)),
+    *(b"[" * depth + b"]" * depth for depth in (150, 300, 2000, 30_000)),
     *(b"", b"\xef\xbb\xbf{}", b"{} x", b"{}\0", b"\x0c{}", b" \t\r\n{}\n"),
 ]
 
