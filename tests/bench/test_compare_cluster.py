@@ -60,10 +60,10 @@ def test_peers_that_cannot_be_installed_have_a_line_and_the_goals_are_visited(tm
         assert visit["operations"] > 0
         assert visit["memory_bytes"] > 50e6
     verdicts = {goal["name"]: goal for goal in found["goals"]}
-    assert [one["verdict"] for one in verdicts.values() if one["group"] in ("etcd", "tail")] == ["not measured"] * 7
+    assert [one["verdict"] for one in verdicts.values() if one["group"] in ("etcd", "tail")] == ["not measured"] * 8
     measured = ("start", "lone-put", "lone-strong", "idle-cpu", "idle-memory")
     assert all(verdicts[name]["figure"] > 0 for name in measured)
-    assert len(verdicts) == 7 + len(measured)
+    assert len(verdicts) == 8 + len(measured)
 
 
 @pytest.mark.skipif(

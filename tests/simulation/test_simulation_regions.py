@@ -11,6 +11,7 @@ import pytest
 
 from services.global_tables import horizon
 from services.global_tables.lifecycle import Membership
+from simulation import knobs
 from simulation.regions import run
 from simulation.report import Report
 from simulation.run import run_seed
@@ -38,6 +39,8 @@ def test_a_seed_gives_the_same_run_in_another_process(eventual: Report) -> None:
 
 def test_a_region_that_is_given_up_on_old_verdicts_is_found_to_lose_writes(monkeypatch: pytest.MonkeyPatch) -> None:
     """The defect: it is enough that each replica has missed the removed one at some time."""
+    # This seed reaches the defect only with the timing that it has without cache misses.
+    monkeypatch.setattr(knobs, "cache_misses_of", lambda _seed: None)
     control = run_seed(10, only="regions", splits=False)
     assert (control.violation, control.of_kind["removed_healing"]) == ("", 1)
     monkeypatch.setattr(Membership, "_are_leavers_unreached", lambda _self, _group: True)
