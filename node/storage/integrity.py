@@ -92,10 +92,10 @@ def _largest_values(manifest: Path) -> dict[int, int]:
     for record in _records(manifest):
         position = 0
         while position < len(record):
-            tag, position = _varint(record, position)
+            tag, position = read_varint(record, position)
             if tag not in _LEADING_TAGS:
                 break
-            value, position = _varint(record, position)
+            value, position = read_varint(record, position)
             largest[tag] = max(largest[tag], value)
             if tag == _COMPARATOR:
                 position += value
@@ -127,7 +127,8 @@ def _records(path: Path) -> Iterator[bytes]:
                     yield record
 
 
-def _varint(record: bytes, position: int) -> tuple[int, int]:
+def read_varint(record: bytes, position: int) -> tuple[int, int]:
+    """Return the number at `position` in a RocksDB file, and the position after it. Raises IndexError."""
     value = shift = 0
     while True:
         byte = record[position]

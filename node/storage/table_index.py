@@ -13,6 +13,8 @@ from typing import Final, NamedTuple
 
 import cramjam
 
+from node.storage.integrity import read_varint
+
 CHUNK_BYTES: Final = 32 * 1024
 # The footer's fields that matter here: the size of the block that lists the other blocks, and the format version.
 _FOOTER: Final = struct.Struct("<13xI24xI8x")
@@ -65,7 +67,7 @@ def _index_block(path: Path) -> tuple[bytes, int]:
     block, compression = stored[:size], stored[size]
     if compression == _UNCOMPRESSED:
         return block, offset
-    plain_size, at = _varint(block, 0)
+    plain_size, at = read_varint(block, 0)
     if compression not in (_SNAPPY, _LZ4) or plain_size > _INDEX_BYTES_MAX:
         raise ValueError(f"{path} has no valid index")
     if compression == _SNAPPY:
@@ -76,20 +78,11 @@ def _index_block(path: Path) -> tuple[bytes, int]:
 def _entry(block: bytes, at: int) -> tuple[bytes, int]:
     """Return the key of the index entry at a restart point, and the offset at which its data block ends."""
     # The first byte is the length of the prefix shared with the previous key, which is 0 at a restart point.
-    length, at = _varint(block, at + 1)
+    length, at = read_varint(block, at + 1)
     offset, size = _block_handle(block, at + length)
     return block[at : at + length], offset + size + _TRAILER_BYTES
 
 
 def _block_handle(data: bytes, at: int) -> tuple[int, int]:
-    offset, at = _varint(data, at)
-    return offset, _varint(data, at)[0]
-
-
-def _varint(data: bytes, at: int) -> tuple[int, int]:
-    """Return the number at `at`, and the position after it."""
-    number = shift = 0
-    while data[at] & 0x80:
-        number |= (data[at] & 0x7F) << shift
-        at, shift = at + 1, shift + 7
-    return number | data[at] << shift, at + 1
+    offset, at = read_varint(data, at)
+    return offset, read_varint(data, at)[0]
