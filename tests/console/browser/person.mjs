@@ -40,6 +40,8 @@ const shot = (name, options) => process.env.TRIZONE_PICTURES && screenshot(name,
 // What a screen reader and a keyboard need: names, roles, contrast, focus order.
 async function audit(where) {
   if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(`${createRequire(import.meta.url)("axe-core").source}; null`);
+  // Results are dimmed while they load and then fade in, so their contrast is too low until the transition has ended.
+  await page.waitForFunction(() => !document.querySelector("[aria-busy]") && !document.getAnimations().length);
   // All rules run, but only violations are described in detail.
   const found = await page.evaluate(`axe.run({ resultTypes: ["violations"] }).then(({ violations }) => violations.map((one) => one.id + ": " + one.nodes.map((node) => node.html).join(" ")))`);
   assert.deepEqual(found, [], `accessibility of ${where}`);
