@@ -11,8 +11,10 @@ from typing import NamedTuple, Protocol
 
 from replication.messages import Message
 
+# The keys and values that a scan finds.
+Pairs = Iterator[tuple[bytes, bytes]]
 # Scans the keys in [start, end). Each call invalidates the iterator that the previous call returned.
-FrozenScan = Callable[[bytes, bytes], Iterator[tuple[bytes, bytes]]]
+FrozenScan = Callable[[bytes, bytes], Pairs]
 
 
 class Family(enum.IntEnum):
@@ -66,11 +68,11 @@ class StoreReader(Protocol):
         """Return the value as of the last `write_batch`."""
         ...
 
-    def scan(self, family: Family, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
+    def scan(self, family: Family, start: bytes, end: bytes) -> Pairs:
         """Iterate over the keys in [start, end) in byte order, in a consistent view as of this call."""
         ...
 
-    def scan_back(self, family: Family, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
+    def scan_back(self, family: Family, start: bytes, end: bytes) -> Pairs:
         """Like `scan`, but in descending order."""
         ...
 
@@ -88,7 +90,7 @@ class Store(StoreReader, Protocol):
         """Like `get`, but raises NotCached instead of waiting for the disk."""
         ...
 
-    def scan_cached(self, family: Family, start: bytes, end: bytes, backward: bool) -> Iterator[tuple[bytes, bytes]]:
+    def scan_cached(self, family: Family, start: bytes, end: bytes, backward: bool) -> Pairs:
         """Like `scan` or `scan_back`, but the call or its iterator raises NotCached instead of waiting for the disk."""
         ...
 
@@ -166,7 +168,7 @@ class StateMachine(Protocol):
         """Add the applied index to the batch that contains its effects. Called once per turn, before `write_batch`."""
         ...
 
-    def snapshot(self) -> Iterator[tuple[bytes, bytes]]:
+    def snapshot(self) -> Pairs:
         """Iterate over all key-value pairs of the state, as of the last `write_batch`."""
         ...
 

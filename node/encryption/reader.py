@@ -6,7 +6,7 @@ never returned.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Final
 
 from node.encryption.areas import (
@@ -24,7 +24,7 @@ from node.encryption.keys import StoreKeys
 from node.encryption.rows import RowCipher, hidden_key, is_encrypted, partition_key_end
 from node.storage import keyspace
 from node.storage.errors import StoreDamaged
-from replication.ports import Family, FrozenScan, StoreReader
+from replication.ports import Family, FrozenScan, Pairs, StoreReader
 from runtime.ciphers import NotAuthentic
 from runtime.root_key import RootKeyUnavailable
 
@@ -33,8 +33,6 @@ _META: Final = Family.META
 _HEAD: Final[int] = keyspace.ITEM_HEAD_BYTES
 # The start and end of a Query have the same ring hash, except perhaps for its last bytes.
 _QUERY_PREFIX_BYTES: Final[int] = _HEAD + 8
-
-Pairs = Iterator[tuple[bytes, bytes]]
 
 
 class DecryptingReader:

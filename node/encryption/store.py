@@ -16,12 +16,12 @@ from typing import Final
 
 from node.encryption.areas import END, FAMILY_NAMES, NOT_STARTED, RECORDS_START, WHOLE_FAMILIES, Area, range_of
 from node.encryption.keys import StoreKeys, keys_in
-from node.encryption.reader import DecryptingReader, Pairs
+from node.encryption.reader import DecryptingReader
 from node.encryption.rows import RowCipher, hidden_key, partition_key_end
 from node.machine.entries import calls_for_encryption
 from node.storage import keyspace
 from replication.log.records import payload_start
-from replication.ports import Family, FrozenScan, Miss, Store, StoreReader
+from replication.ports import Family, FrozenScan, Miss, Pairs, Store, StoreReader
 from runtime.root_key import RootKey
 
 _DATA: Final = Family.DATA

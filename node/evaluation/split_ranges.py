@@ -24,10 +24,11 @@ def is_moved(lineage: Lineage, operation: data_pb2.Operation) -> bool:
         return operation.splits < lineage.splits
     if kind in (data_pb2.RANGE_STRONG, data_pb2.RANGE_EVENTUAL):
         return not b"" < operation.range.end <= lineage.end
-    return any(lineage.has_moved(key) for key in _keys_in(operation))
+    return any(lineage.has_moved(key) for key in batch_keys(operation))
 
 
-def _keys_in(operation: data_pb2.Operation) -> Iterable[bytes]:
+def batch_keys(operation: data_pb2.Operation) -> Iterable[bytes]:
+    """Return the item keys of an operation that carries a batch of rows, trial writes or reads."""
     kind = operation.kind
     if kind in (data_pb2.WRITE_ROWS, data_pb2.LOAD_ROWS):
         return data_pb2.Rows.FromString(operation.item).keys

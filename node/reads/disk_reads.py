@@ -122,9 +122,5 @@ class DiskReads:
         session.waiting_for_disk -= 1
         if state.is_deleted:
             session.refuse(operation.id, data_pb2.WRONG_PARTITION)
-        elif state.lineage.has_moved(operation.key):
-            session.respond(operation.id, data_pb2.MOVED, state.lineage.moved)
-        elif operation.table_id in state.dropped_tables:
-            session.refuse(operation.id, data_pb2.TABLE_GONE)
-        elif not session.closed:
+        elif not (session.closed or session.refuse_if_gone(state, operation.id, operation.table_id, operation.key)):
             self.get_item(state, session, operation)

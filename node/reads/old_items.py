@@ -11,6 +11,7 @@ from typing import Final
 
 from dynamo.indexes import IndexKind
 from dynamo.keys import PARTITION_HASH_BYTES, delimited_end
+from node.evaluation.split_ranges import batch_keys
 from node.evaluation.writes import depends_on_item
 from node.machine.state import PartitionState
 from node.reads.disk_reads import DiskReads
@@ -18,7 +19,7 @@ from node.storage import keyspace
 from replication.log.records import REGULAR
 from replication.ports import Miss, misses_of
 from replication.raft.replica import RaftReplica
-from wire import data_pb2, journal_pb2, log_pb2
+from wire import data_pb2, log_pb2
 from wire.operation_kinds import KEYED
 
 # A follower that is catching up queues about this many misses at a time, so that those of clients get a turn.
@@ -34,15 +35,11 @@ def keys_read_by(operation: data_pb2.Operation, state: PartitionState) -> list[b
             for action in data_pb2.Transaction.FromString(operation.item).actions
             if kind == data_pb2.READ_TOGETHER or _reads_item(action, state)
         ]
-    if kind in (data_pb2.WRITE_ROWS, data_pb2.LOAD_ROWS):
-        return _in_table(table_id, data_pb2.Rows.FromString(operation.item).keys)
-    if kind == data_pb2.TRY_WRITES:
-        return _in_table(table_id, [write.key for write in journal_pb2.Trial.FromString(operation.item).writes])
     if kind == data_pb2.MERGE and (outbox := state.history.open_outbox(table_id)) is not None:
         keys = data_pb2.Merge.FromString(operation.item).rows.keys
         # The versions of the items are stored under the id of the outbox.
         return _in_table(table_id, keys) + _in_table(outbox.stored.table_id, keys)
-    return [keyspace.item_key(table_id, operation.key)] if kind in KEYED else []
+    return _in_table(table_id, [operation.key] if kind in KEYED else batch_keys(operation))
 
 
 def collection_keys(keys: list[bytes], state: PartitionState) -> list[bytes]:

@@ -174,12 +174,18 @@ class RouterSession:
             rows, operation_id, table_id, key, since = self._held.popleft()
             if now - since > HELD_S_MAX:
                 self.refuse(operation_id, data_pb2.OVERLOADED)
-            elif rows.lineage.has_moved(key):
-                self.respond(operation_id, data_pb2.MOVED, rows.lineage.moved)
-            elif table_id in rows.dropped_tables:
-                self.refuse(operation_id, data_pb2.TABLE_GONE)
-            else:
+            elif not self.refuse_if_gone(rows, operation_id, table_id, key):
                 self.respond(operation_id, OK, rows.get(keyspace.item_key(table_id, key)) or b"")
+
+    def refuse_if_gone(self, rows: Rows, operation_id: int, table_id: int, key: bytes) -> bool:
+        """Reject a delayed read if its key has moved or its table was dropped meanwhile, and return True if so."""
+        if rows.lineage.has_moved(key):
+            self.respond(operation_id, data_pb2.MOVED, rows.lineage.moved)
+            return True
+        if table_id in rows.dropped_tables:
+            self.refuse(operation_id, data_pb2.TABLE_GONE)
+            return True
+        return False
 
     def drop_held(self, rows: Rows) -> None:
         """Reject the deferred reads of a replica that is being deleted."""

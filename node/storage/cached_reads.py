@@ -7,8 +7,8 @@ from contextlib import suppress
 from typing import Any
 
 from node.storage.read_ahead import ReadAhead
-from node.storage.recent_loads import Pairs, RecentLoads
-from replication.ports import Family, Miss, StoreReader
+from node.storage.recent_loads import RecentLoads
+from replication.ports import Family, Miss, Pairs, StoreReader
 
 
 class CachedReads:

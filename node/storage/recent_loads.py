@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import threading
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Final
 
-from replication.ports import Family, Miss, NotCached, StoreReader
+from replication.ports import Family, Miss, NotCached, Pairs, StoreReader
 
 # Everything is forgotten after this time or this many bytes, because the page cache may have dropped it by then.
 KEPT_MS: Final = 30_000
@@ -20,8 +20,6 @@ LOADED_BYTES_MAX: Final = 256 * 1024 * 1024
 KEPT_MS_MIN: Final = 3000
 # Each load counts as at least this much, which bounds the number of keys and ranges.
 _LOAD_BYTES_MIN: Final = 16 * 1024
-
-Pairs = Iterator[tuple[bytes, bytes]]
 
 
 class RecentLoads:
