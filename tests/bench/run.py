@@ -82,7 +82,7 @@ def choose_generator(wanted: str) -> Generator:
 
 def heading(names: list[str]) -> str:
     """The first line of the table."""
-    columns = f"{'operation':<18}{'connections':>12}{'operations/s':>14}{'p50 ms':>9}{'p99 ms':>9}{'errors':>8}"
+    columns = f"{'operation':<22}{'connections':>12}{'operations/s':>14}{'p50 ms':>9}{'p99 ms':>9}{'errors':>8}"
     return columns + "   CPU %:" + "".join(f"{name:>7}" for name in names)
 
 
@@ -91,7 +91,7 @@ def row(measured: Measured, names: list[str]) -> str:
     title = OPERATIONS[measured.operation].title
     cpu = (measured.cpu_percent.get(name) for name in names)
     return (
-        f"{title:<18}{measured.connections:>12}{measured.operations_per_s:>14,.0f}"
+        f"{title:<22}{measured.connections:>12}{measured.operations_per_s:>14,.0f}"
         f"{measured.p50_ms:>9.2f}{measured.p99_ms:>9.2f}{measured.errors:>8}   {'':6}"
         + "".join(f"{'-' if percent is None else f'{percent:.0f}':>7}" for percent in cpu)
     )

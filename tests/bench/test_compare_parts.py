@@ -70,6 +70,11 @@ def test_the_table_shows_every_peer_and_why_one_is_missing() -> None:
     assert text[3] == "moto: could not be installed: no"
 
 
+def test_the_columns_line_up_for_every_operation() -> None:
+    text = table(lines([visit("trizone", name, 10) for name in OPERATIONS]), {"trizone": "Trizone"}, {})
+    assert len({row.index(" Trizone") for row in text[1:]}) == 1
+
+
 def test_answers_of_etcd_that_are_errors_are_not_in_its_throughput() -> None:
     output = (
         '{"requests": 500, "duration_us": 1000000, "p50_us": 900, "p99_us": 1900, "max_us": 2000,'
