@@ -79,6 +79,7 @@ OPERATIONS = {
         Operation("transact-get", "TransactGet 2", "TransactGetItems", items=2),
     )
 }
+TITLE_WIDTH = max(len(operation.title) for operation in OPERATIONS.values()) + 1
 # What `make bench` measures unless it is told otherwise.
 USUAL_OPERATIONS = ("put", "strong", "eventual", "query", "scan", "transact", "transact-get")
 # Each beside the operation that does the same to one item.

@@ -13,7 +13,7 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 from bench_generators import CpuMeter, Measured
-from bench_requests import OPERATIONS
+from bench_requests import OPERATIONS, TITLE_WIDTH
 
 COMPARED = ("put", "strong", "eventual")
 # Of a peer that has transactions over any two keys also these.
@@ -123,15 +123,15 @@ def ratio(found: Sequence[Line], operation: str, peer: str) -> float | None:
 def table(found: Sequence[Line], titles: Mapping[str, str], missing: Mapping[str, str]) -> list[str]:
     """The table as lines of text; `missing`: why a peer was not visited, or not to the end."""
     text = [
-        f"{'operation':<22}{'':<24}{'operations/s':>13}{'slowest':>9}{'fastest':>9}{'p50 ms':>8}{'p99 ms':>8}"
-        f"{'CPU %':>7}{'MB':>7}{'others %':>10}{'errors':>8}{'Trizone is':>12}"
+        f"{'operation':<{TITLE_WIDTH}}{'':<24}{'operations/s':>13}{'slowest':>9}{'fastest':>9}{'p50 ms':>8}"
+        f"{'p99 ms':>8}{'CPU %':>7}{'MB':>7}{'others %':>10}{'errors':>8}{'Trizone is':>12}"
     ]
     for one in found:
         times = ratio(found, one.operation, one.peer)
         memory_mb = one.memory_bytes / 1e6
         shown = "" if one.peer == OURS else "-" if times is None else f"{times:.2f} x"
         text.append(
-            f"{OPERATIONS[one.operation].title:<22}{titles[one.peer]:<24}{one.operations_per_s:>13,.0f}"
+            f"{OPERATIONS[one.operation].title:<{TITLE_WIDTH}}{titles[one.peer]:<24}{one.operations_per_s:>13,.0f}"
             f"{one.slowest_per_s:>9,.0f}{one.fastest_per_s:>9,.0f}{one.p50_ms:>8.2f}{one.p99_ms:>8.2f}"
             f"{one.cpu_percent:>7.0f}{memory_mb:>7.0f}{one.others_percent:>10.0f}{one.errors:>8}{shown:>12}"
         )

@@ -25,7 +25,7 @@ from typing import Any
 from bench_cluster import Target, endpoint_target, own_cluster
 from bench_generators import CpuMeter, Generator, Load, Measured, OwnGenerator, WrkGenerator
 from bench_program import IN_MEMORY, machine, run_program, say, say_about
-from bench_requests import OPERATIONS, QUERY_TABLE, TABLE, TRANSACTIONS, USUAL_OPERATIONS, VALUE_CHARACTERS
+from bench_requests import OPERATIONS, QUERY_TABLE, TABLE, TITLE_WIDTH, TRANSACTIONS, USUAL_OPERATIONS, VALUE_CHARACTERS
 from bench_tables import Tables
 
 from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError
@@ -82,7 +82,9 @@ def choose_generator(wanted: str) -> Generator:
 
 def heading(names: list[str]) -> str:
     """The first line of the table."""
-    columns = f"{'operation':<22}{'connections':>12}{'operations/s':>14}{'p50 ms':>9}{'p99 ms':>9}{'errors':>8}"
+    columns = (
+        f"{'operation':<{TITLE_WIDTH}}{'connections':>12}{'operations/s':>14}{'p50 ms':>9}{'p99 ms':>9}{'errors':>8}"
+    )
     return columns + "   CPU %:" + "".join(f"{name:>7}" for name in names)
 
 
@@ -91,7 +93,7 @@ def row(measured: Measured, names: list[str]) -> str:
     title = OPERATIONS[measured.operation].title
     cpu = (measured.cpu_percent.get(name) for name in names)
     return (
-        f"{title:<22}{measured.connections:>12}{measured.operations_per_s:>14,.0f}"
+        f"{title:<{TITLE_WIDTH}}{measured.connections:>12}{measured.operations_per_s:>14,.0f}"
         f"{measured.p50_ms:>9.2f}{measured.p99_ms:>9.2f}{measured.errors:>8}   {'':6}"
         + "".join(f"{'-' if percent is None else f'{percent:.0f}':>7}" for percent in cpu)
     )
