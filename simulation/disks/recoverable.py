@@ -49,19 +49,28 @@ def misses_a_move(disks: Disks, group_id: int) -> bool:
     )
 
 
+def ancestors_of(group_id: int, parents: Mapping[int, int]) -> Iterator[int]:
+    """Yield the group's parent, then its grandparent, and so on."""
+    while group_id in parents:
+        group_id = parents[group_id]
+        yield group_id
+
+
+def nodes_before_split(disks: Disks, child: int, parents: Mapping[int, int]) -> set[str]:
+    """Return the nodes that have a replica of an ancestor partition, but no replica of `child`."""
+    ancestors = set(ancestors_of(child, parents))
+    return {node_id for node_id, disk in disks.items() if child not in disk.logs and ancestors & disk.logs.keys()}
+
+
 def has_voter_before_split(disks: Disks, child: int, parents: Mapping[int, int]) -> bool:
-    """Whether a voter of `child` has a replica of an ancestor partition, but no replica of `child`.
+    """Whether a voter of `child` has yet to apply an ancestor's split.
 
     That voter waits for its replica of the ancestor to split and supply the child's rows. If the voter was removed from
     the ancestor's group, it can learn this only from the catalog. So while the catalog is unavailable, a child that
     needs this voter may be blocked.
     """
-    ancestors = [parents[child]]
-    while ancestors[-1] in parents:
-        ancestors.append(parents[ancestors[-1]])
     voters = {voter for membership in memberships_on(disks, child) for voter in membership.voters}
-    logs_of_voters = (disk.logs for node_id, disk in disks.items() if node_id in voters)
-    return any(child not in logs and not logs.keys().isdisjoint(ancestors) for logs in logs_of_voters)
+    return not voters.isdisjoint(nodes_before_split(disks, child, parents))
 
 
 def may_stop(disks: Disks, group_id: int) -> bool:

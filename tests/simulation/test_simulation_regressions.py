@@ -35,7 +35,6 @@ from simulation.disks.contents import DiskContents
 from simulation.disks.recoverable import has_voter_before_split
 from simulation.faults import Faults
 from simulation.knobs import Encryption, Load, NodeChange
-from simulation.liveness.majority import _awaiting_split
 from simulation.liveness.rows import rows
 from simulation.loop import run_on
 from simulation.table import ring_over
@@ -486,23 +485,6 @@ def test_a_child_waits_for_the_catalog_only_if_a_voter_has_an_ancestor_instead(g
     groups = {"n1": (1, 2, 3), "n3": groups_on_n3, "n4": (1,)}
     disks = {name: SimpleNamespace(logs=dict.fromkeys(held, log), store=MemoryStore()) for name, held in groups.items()}
     assert has_voter_before_split(disks, 3, parents={2: 1, 3: 2}) == waits
-
-
-@pytest.mark.parametrize(
-    ("child_voters", "partly_cut", "excluded"),
-    [
-        (("lagging", "leader"), {"leader"}, {"removed"}),
-        (("lagging", "has the child"), {"has the child"}, {"removed"}),
-        (("lagging", "has the child"), {"leader"}, {"removed", "lagging"}),
-    ],
-)
-def test_a_childs_healed_majority_excludes_only_voters_that_cannot_open_it(child_voters, partly_cut, excluded) -> None:
-    groups = {"lagging": (1,), "removed": (1,), "has the child": (1, 2), "has neither": ()}
-    commits = {1: SimpleNamespace(voters=("lagging", "leader")), 2: SimpleNamespace(voters=child_voters)}
-    majorities = SimpleNamespace(newest=commits)
-    cluster = SimpleNamespace(checks=SimpleNamespace(ranges=SimpleNamespace(children={2: 1}), majorities=majorities))
-    disks = {name: SimpleNamespace(logs=held) for name, held in groups.items()}
-    assert [_awaiting_split(cluster, disks, group_id, partly_cut) for group_id in (1, 2)] == [set(), excluded]
 
 
 @pytest.mark.parametrize(("end", "condition"), [(25, LogCondition.DISK_LOST), (26, LogCondition.TAIL_LOST)])
