@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable, Coroutine
 from dataclasses import replace
+from itertools import permutations
 from typing import Any, TypeVar
 
 from replication.group import ReplicationSettings
@@ -38,6 +40,15 @@ class ScriptedCluster(Cluster):
     def end(self) -> None:
         self.workers.end()
         super().end()
+
+    def cut(self, *nodes: str) -> None:
+        """Block all traffic between these nodes until it is healed."""
+        for pair in permutations(nodes, 2):
+            self.network.cut(*pair, math.inf)
+
+    def heal(self, *nodes: str) -> None:
+        for pair in permutations(nodes, 2):
+            self.network.heal(*pair)
 
     def run_for(self, seconds: float) -> None:
         self.world.run_until(self.world.now + seconds)

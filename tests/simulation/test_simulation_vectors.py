@@ -149,8 +149,7 @@ def test_a_replica_that_missed_the_replacement_of_an_index_does_not_serve_it(
     lagging = min(cluster.machines.keys() - cluster.leaders().values())
     others = [name for name in cluster.machines if name != lagging]
     for name in others:
-        cluster.network.cut(name, lagging, 1e6)
-        cluster.network.cut(lagging, name, 1e6)
+        cluster.cut(name, lagging)
     cluster.start_encryption()
     cluster.poll_until(lambda: cluster.table().encryption == catalog_pb2.ENCRYPTION_PURGING)
     assert read_through_each_router() == complete
