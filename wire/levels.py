@@ -14,7 +14,7 @@ from types import MappingProxyType
 from wire import catalog_pb2
 
 # The highest level that this program supports. A program that reports no level is at level 0.
-LEVEL = 11
+LEVEL = 12
 
 # Each constant below is the first level that allows what its comment describes.
 # Transactions: their operations (TRANSACT to READ_COLOCATED), log entries and stored records.
@@ -75,6 +75,9 @@ VECTORS_LEVEL = 11
 # Nodes tell routers how many operations wait for a disk read.
 DISK_WAITS_LEVEL = 11
 
+# Nodes relay the traffic of routers and other nodes around a cut link.
+RELAY_LEVEL = 12
+
 # The level that each CatalogCommand requires. An older catalog replica would ignore an unknown command and diverge.
 # `set_level` requires none, because it is proposed only when every process supports the new level.
 COMMAND_LEVELS: Mapping[str, int] = MappingProxyType(
@@ -92,7 +95,7 @@ SHARED_APPENDS_LEVEL = 2
 
 # The storage format of each level (node.storage.identity). A program refuses a data folder whose format it cannot read.
 STORAGE_FORMATS: Mapping[int, int] = MappingProxyType(
-    {0: 5, 1: 6, 2: 7, 3: 8, 4: 9, 5: 10, 6: 11, 7: 12, 8: 13, 9: 14, 10: 15, 11: 16}
+    {0: 5, 1: 6, 2: 7, 3: 8, 4: 9, 5: 10, 6: 11, 7: 12, 8: 13, 9: 14, 10: 15, 11: 16, 12: 17}
 )
 
 
