@@ -28,7 +28,7 @@ from node.process.grpc_service import transfer_all
 from node.sessions.router import RouterSession
 from node.storage.errors import StoreError
 from node.storage.identity import DataMismatch, claim, identity_in
-from node.storage.recent_loads import RecentLoads
+from node.storage.recent_loads import KEPT_MS, RecentLoads
 from replication.log import marks as rebuild
 from replication.messages import PeerMessage
 from runtime.root_key import RootKey
@@ -78,8 +78,8 @@ class Process(Incarnation):
         # Steps of store rewrites with a new key, counted by simulation.services.
         self.rewrite_steps = 0
         keys = StoreKeys(machine.keys_file, RootKey(machine.root_key_file, machine.key_randomness.randbytes))
-        if misses := machine.knobs.cache_misses:
-            machine.store.cached = RecentLoads(machine.clock.wall_ms, misses.cached_ms)
+        if machine.knobs.cache_misses or machine.are_reads_hung:
+            machine.empty_cache()
         raw: Any = machine.store
         if machine.knobs.encryption is not Encryption.NONE:
             raw = WatchedStore(raw, partial(machine.checks.plaintext.check_pair, f"{self.node_id} writes"))
@@ -221,7 +221,15 @@ class Process(Incarnation):
         self.later(self.machine.compute_s, lambda: ended(outcome_of(work)))
 
     def read_in_thread(self, work: Callable[[], object], ended: Callable[[object], None]) -> None:
-        self.later(self._randomness.uniform(*self.machine.disk_read_s), lambda: ended(outcome_of(work)))
+        machine = self.machine
+
+        def finished() -> None:
+            if machine.are_reads_hung:
+                machine.hung_reads.append(partial(self.post, finished))
+            else:
+                ended(outcome_of(work))
+
+        self.later(self._randomness.uniform(*machine.disk_read_s), finished)
 
 
 def _automatic_splits(knobs: Knobs) -> dict[str, Any]:
@@ -277,6 +285,8 @@ class Machine:
         self.compute_s = 0.02
         # The shortest and the longest duration of a disk read.
         self.disk_read_s = (0.0, knobs.cache_misses.read_s if knobs.cache_misses else 0.0)
+        self.are_reads_hung = False
+        self.hung_reads: list[Callable[[], None]] = []
         self.slow_syncs_until = 0.0
         self.crashes = 0
         self.on_start: list[Callable[[Process], None]] = []
@@ -387,6 +397,22 @@ class Machine:
         """The groups that have a durable rebuild mark on this disk, including those that have no replica here yet."""
         durable = self.store.crash()
         return [group_id for group_id in self.possible_groups if rebuild.read_mark(durable, group_id) is not None]
+
+    def empty_cache(self) -> None:
+        """Make the next read of every row a cache miss."""
+        misses = self.knobs.cache_misses
+        self.store.cached = RecentLoads(self.clock.wall_ms, misses.cached_ms if misses else KEPT_MS)
+
+    def hang_reads(self) -> None:
+        """Empty the cache, and complete no disk read until `resume_reads`, even after a restart."""
+        self.world.trace_event(f"the disk reads of {self.node_id} hang")
+        self.are_reads_hung = True
+        self.empty_cache()
+
+    def resume_reads(self) -> None:
+        self.are_reads_hung = False
+        while self.hung_reads:
+            self.world.at(0.0, self.hung_reads.pop(0))
 
     def sync_seconds(self, randomness: random.Random) -> float:
         """Sample the duration of a sync that starts now."""
