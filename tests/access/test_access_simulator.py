@@ -24,7 +24,7 @@ from access.policy import UNREADABLE, parse_policy
 from dynamo.arns import DEFAULT_ACCOUNT
 
 # It starts a process, and its packages are installed only for the slow tier.
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.rotating("access", "tests/access/simulator")]
 
 Json = dict[str, Any]
 

@@ -9,7 +9,7 @@ import pytest
 
 from testbed.harness.cluster import LocalCluster
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.rotating("tests/bench")]
 
 
 def test_both_libraries_are_measured(shared_cluster: LocalCluster) -> None:

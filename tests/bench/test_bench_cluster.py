@@ -16,7 +16,7 @@ from leftovers import left_in
 
 from local.base.signals import StopRequests
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180), pytest.mark.rotating("tests/bench", separate=True)]
 
 BENCH = Path(__file__).parent
 ROOT = BENCH.parents[1]

@@ -9,7 +9,7 @@ import pytest
 
 from testbed.harness.cluster import LocalCluster
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.rotating("tests/bench")]
 
 
 def test_every_row_of_the_speed_part_is_measured(dax_cluster: LocalCluster, capsys: pytest.CaptureFixture[str]) -> None:

@@ -25,6 +25,7 @@ def test_the_report_has_medians_and_the_ratio_of_trizone_to_each_other_column() 
     assert f"| {RUN} | 5 | – | – |" in lines
 
 
+@pytest.mark.rotating("tests/bench", separate=True)
 @pytest.mark.cluster
 def test_the_suite_is_measured_with_the_memory_of_the_cluster(tmp_path: Path) -> None:
     with StopRequests() as stops:
@@ -34,6 +35,7 @@ def test_the_suite_is_measured_with_the_memory_of_the_cluster(tmp_path: Path) ->
     assert figures[MEMORY] > 50
 
 
+@pytest.mark.rotating("tests/bench", separate=True)
 @pytest.mark.cluster
 def test_a_command_that_fails_yields_no_time() -> None:
     with StopRequests() as stops, pytest.raises(CommandError, match="exited with status 3:\nbroken"):

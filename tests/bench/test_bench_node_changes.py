@@ -29,6 +29,7 @@ def test_rebuilds_are_compared_by_size() -> None:
     assert "x4 the data: sender x1.10, receiver x2.00" in memory
 
 
+@pytest.mark.rotating("tests/bench")
 @pytest.mark.cluster
 def test_a_short_run_times_a_join(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["--parts=join", "--folder", str(tmp_path)]) == 0

@@ -10,7 +10,7 @@ import read_after_write as bench
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.connection import Pool
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.rotating("tests/bench")]
 
 
 def test_every_kind_of_read_is_sent_and_most_see_the_write(shared_cluster: LocalCluster) -> None:

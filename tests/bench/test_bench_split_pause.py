@@ -18,6 +18,7 @@ def test_the_pause_is_the_slowest_probe_of_each_window() -> None:
     assert failed == "failed requests: 3"
 
 
+@pytest.mark.rotating("tests/bench")
 @pytest.mark.cluster
 def test_a_short_run_splits_a_partition(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["--clusters=1", "--partitions=1", "--seconds=1", "--folder", str(tmp_path)]) == 0

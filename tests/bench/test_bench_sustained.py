@@ -73,6 +73,7 @@ def test_grpc_calls_arrive_whole_and_their_errors_are_counted():
     assert sorted(received) == sorted(one[5:] for one in LargeRequests(load.operation, 500, 1000, "", ETCD_GRPC))
 
 
+@pytest.mark.rotating("tests/bench")
 @pytest.mark.cluster
 def test_it_measures_every_phase_and_leaves_nothing(tmp_path, capsys):
     (tmp_path / "data").mkdir()

@@ -10,7 +10,7 @@ from bench_up import THIS_PROGRAM, served
 
 from local.base.signals import StopRequests
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.rotating("tests/bench")]
 
 
 def test_every_forked_node_and_router_is_found(tmp_path: Path) -> None:

@@ -8,6 +8,7 @@ import pytest
 from vector_search import main
 
 
+@pytest.mark.rotating("tests/bench")
 @pytest.mark.cluster
 def test_a_short_run_prints_both_ratios(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["--sizes=60", "--rounds=1", "--folder", str(tmp_path)]) == 0

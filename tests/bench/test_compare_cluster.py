@@ -20,7 +20,7 @@ from peers.peer import Processes
 from local.base.errors import CommandError
 from local.base.signals import StopRequests
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240), pytest.mark.rotating("tests/bench", separate=True)]
 
 COMPARE = Path(__file__).parent / "compare.py"
 

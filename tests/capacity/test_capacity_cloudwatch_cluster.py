@@ -21,7 +21,10 @@ from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until
 
-pytestmark = pytest.mark.cluster
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.rotating("router/capacity", "services/auto_scaling", "services/capacity", "services/cloudwatch"),
+]
 
 PROTOCOLS = ("json", "smithy-rpc-v2-cbor")
 TIMEOUT_S = 30.0

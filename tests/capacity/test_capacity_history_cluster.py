@@ -23,7 +23,10 @@ from services.reset import ResetRequest, reset
 from testbed.harness.waiting import wait_until
 from topology.catalog.capacity import account_id
 
-pytestmark = pytest.mark.cluster
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.rotating("router/capacity", "services/auto_scaling", "services/capacity", "services/cloudwatch"),
+]
 
 REGION = "us-east-1"
 SETTINGS = {"partitions": {"count": 2}, "capacity": {"save_interval_ms": 100}}

@@ -17,7 +17,10 @@ from local.data_dir.folder import ClusterFolder
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until
 
-pytestmark = pytest.mark.cluster
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.rotating("router/capacity", "services/auto_scaling", "services/capacity", "services/cloudwatch"),
+]
 
 TIMEOUT_S = 30.0
 TABLE_ARN = "arn:aws:dynamodb:us-east-1:000000000000:table/Orders"

@@ -28,7 +28,10 @@ from simulation.world import World
 from topology.settings.capacity import CapacitySettings
 from wire import catalog_pb2 as pb
 
-pytestmark = pytest.mark.simulation
+pytestmark = [
+    pytest.mark.simulation,
+    pytest.mark.rotating("router/capacity", "services/auto_scaling", "services/capacity", "services/cloudwatch"),
+]
 
 WRITES = Address("music", "", "Write")
 PERIODS = {"scaling_period_s": 1, "scale_in_periods": 4, "save_interval_ms": 500}

@@ -20,7 +20,10 @@ from local.seed.loading import load_seed
 from local.seed.reading import read_seed
 from testbed.harness.cluster import LocalCluster
 
-pytestmark = pytest.mark.cluster
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.rotating("router/capacity", "services/auto_scaling", "services/capacity", "services/cloudwatch"),
+]
 
 ONE_UNIT = {"ReadCapacityUnits": 1, "WriteCapacityUnits": 1}
 SONGS = {

@@ -19,7 +19,10 @@ from local.data_dir.folder import ClusterFolder
 from router.operations.large import is_large
 from testbed.harness.waiting import wait_until
 
-pytestmark = pytest.mark.cluster
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.rotating("router/capacity", "services/auto_scaling", "services/capacity", "services/cloudwatch"),
+]
 
 PROVISIONED = "ProvisionedThroughputExceededException"
 THROTTLED = "ThrottlingException"

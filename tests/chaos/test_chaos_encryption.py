@@ -17,7 +17,11 @@ from runtime import root_key
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster, processes_below
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.timeout(400),
+    pytest.mark.rotating("chaos", "cli/chaos", "testbed/histories", separate=True),
+]
 
 FAULTS = [
     {"fault": "kill", "victim": "leader of the catalog", "at": 0, "for": 2},

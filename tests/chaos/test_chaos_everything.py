@@ -30,6 +30,7 @@ def test_it_needs_the_workloads_that_add_replicas_and_restores(workload: str) ->
         scenario.load(FILE.read_text().replace(f"  {workload}: {{c", "  #").replace(f"  {workload}: {{e", "  #"), "it")
 
 
+@pytest.mark.rotating("chaos", "cli/chaos", "testbed/histories")
 @pytest.mark.cluster
 @pytest.mark.timeout(500)
 def test_every_feature_of_one_table_survives_faults(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

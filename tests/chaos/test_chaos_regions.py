@@ -16,7 +16,11 @@ from chaos.result import RegionLag
 from chaos.workloads.regions import differences
 from testbed.harness.cluster import processes_below
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.timeout(300),
+    pytest.mark.rotating("chaos", "cli/chaos", "testbed/histories", separate=True),
+]
 
 SHORT = """\
 name: short

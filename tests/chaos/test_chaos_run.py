@@ -24,7 +24,11 @@ from cli.history import history
 from testbed.harness.cluster import processes_below
 from testbed.harness.waiting import wait_until
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.timeout(180),
+    pytest.mark.rotating("chaos", "cli/chaos", "testbed/histories", separate=True),
+]
 
 ROOT = Path(__file__).parents[2]
 # Longer than a test may run. An expectation with this limit holds whenever its figure was measured at all.

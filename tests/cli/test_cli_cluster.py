@@ -18,7 +18,7 @@ from in_process_cli import Ended, run_trizone
 
 from local.base.processes import identify, wait_for_end
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180), pytest.mark.rotating("cli", "local")]
 
 CONFIG = Path(__file__).parents[2] / "cluster.yaml"
 

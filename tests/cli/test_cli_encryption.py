@@ -16,7 +16,7 @@ from testbed.harness.clients import client_of, make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180), pytest.mark.rotating("cli")]
 
 ITEM = {"pk": {"S": "first"}, "colour": {"S": "green"}}
 

@@ -147,6 +147,7 @@ def complete(line: str, folder: Path) -> list[str]:
     return ended.stdout.split()
 
 
+@pytest.mark.rotating("cli")
 @pytest.mark.slow
 @pytest.mark.integration
 def test_a_shell_completes_commands_and_values(tmp_path: Path) -> None:

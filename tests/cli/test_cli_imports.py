@@ -27,6 +27,7 @@ def run_and_list_imports(line: str, environment: dict[str, str]) -> tuple[str, s
     return ended.stdout + ended.stderr, {row.split("|")[-1].strip() for row in imports}
 
 
+@pytest.mark.rotating("cli")
 @pytest.mark.parametrize(
     ("line", "environment", "expected", "unwanted"),
     [

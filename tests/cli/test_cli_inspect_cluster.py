@@ -22,7 +22,7 @@ from replication.ports import Family
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120), pytest.mark.rotating("cli")]
 
 SONGS = 160
 # As in the examples of the commands' help.

@@ -14,7 +14,7 @@ import pytest
 from local.data_dir.folder import ClusterFolder, read_settings
 from local.settings.resolve import resolve
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.rotating("cli")]
 
 ROOT = Path(__file__).parents[2]
 

@@ -97,6 +97,7 @@ def test_a_region_does_not_choose_the_http_port_of_the_next_one(tmp_path: Path, 
     assert [one.settings.routers[0].http_port for one in resolved.values()] == [port, port + 1]
 
 
+@pytest.mark.rotating("cli", "local")
 def test_two_regions_lose_one_stop_and_start_again_with_their_data(tmp_path: Path) -> None:
     data, port = tmp_path / "world", free_http_port(tmp_path, 3)
     east_url, west_url = (f"http://127.0.0.1:{port + number}" for number in range(2))

@@ -207,6 +207,7 @@ def test_what_nobody_can_read_any_more_costs_nothing_but_the_text(monkeypatch: p
     assert gone.writes == 1, "silent from then on"
 
 
+@pytest.mark.rotating("cli")
 @pytest.mark.slow
 def test_an_error_that_nobody_can_read_still_gives_the_exit_code(tmp_path: Path) -> None:
     reader, writer = os.pipe()

@@ -102,6 +102,7 @@ def test_a_node_is_removed_from_its_own_directory(tmp_path: Path) -> None:
     assert [path.name for path in tmp_path.iterdir()] == ["node.json"]
 
 
+@pytest.mark.rotating("cli")
 @pytest.mark.slow
 def test_a_busy_cluster_is_given_more_time(cluster: ScriptedNodes, tmp_path: Path) -> None:
     cluster.is_busy = True

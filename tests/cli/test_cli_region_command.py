@@ -16,7 +16,7 @@ from testbed.harness.clients import make_table
 from testbed.harness.regions import running_regions
 from testbed.harness.waiting import wait_until
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300), pytest.mark.rotating("cli")]
 
 EAST, WEST = "us-east-1", "us-west-1"
 

@@ -20,7 +20,7 @@ from runtime.system.processes import FORK_IS_SAFE
 from testbed.harness.clients import client_of
 from testbed.harness.waiting import wait_until
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.rotating("cli", "local")]
 
 TRIZONE = [sys.executable, "-P", "-m", "trizone_server"]
 WAIT_S = 60

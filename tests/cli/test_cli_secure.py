@@ -29,7 +29,11 @@ from topology.settings.certificates import certificates_of
 from topology.settings.cluster import ClusterSettings
 from wire.http_client import HttpClient, Response
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.timeout(300),
+    pytest.mark.rotating("cli", "access", "local", "router/access"),
+]
 
 TIMEOUT_S = 30.0
 ALICE = Credentials("ALICE", "the-secret-key-of-alice")

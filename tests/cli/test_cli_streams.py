@@ -16,7 +16,7 @@ from in_process_cli import Ended, run_trizone
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.rotating("cli")]
 
 STEERING = "\x1b[2J\x9b\x7f\u202e\n[red]é"
 

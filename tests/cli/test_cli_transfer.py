@@ -21,7 +21,7 @@ from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(200)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(200), pytest.mark.rotating("cli")]
 
 SHEET = "id;name;price\r\n1;bolt;5\r\n2;Müller €;7\r\n1;nut;6\r\n"
 

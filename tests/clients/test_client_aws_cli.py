@@ -13,7 +13,11 @@ from typing import Any
 import pytest
 
 # Each command starts a Python of its own, which takes seconds on a busy machine.
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.timeout(400),
+    pytest.mark.rotating("router/http", "tests/clients/conftest.py"),
+]
 
 COMMAND_TIMEOUT_S = 60
 FOLLOW_TIMEOUT_S = 30.0

@@ -15,7 +15,10 @@ from dax_clients import dax_client
 
 from testbed.harness.cluster import LocalCluster
 
-pytestmark = pytest.mark.cluster
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.rotating("router/http", "tests/clients/conftest.py", "dax", "tests/clients/javascript_dax"),
+]
 
 SOURCE = Path(__file__).parent / "javascript_dax"
 SESSION_TIMEOUT_S = 90

@@ -22,7 +22,11 @@ from testbed.harness.clients import client_of
 from testbed.harness.settings import free_http_port
 from testbed.harness.waiting import wait_until
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.timeout(400),
+    pytest.mark.rotating("router/http", "tests/clients/conftest.py", "tests/clients/dynamodb_admin"),
+]
 
 SOURCE = Path(__file__).parent / "dynamodb_admin"
 HOST = "127.0.0.1"

@@ -11,7 +11,10 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = pytest.mark.cluster
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.rotating("router/http", "tests/clients/conftest.py", "proto", "router/rpc", "docs/reference/grpc.md"),
+]
 
 PAGE = Path(__file__).parents[2] / "docs" / "reference" / "grpc.md"
 SESSION = "trizone.api.v1.Database/Session"

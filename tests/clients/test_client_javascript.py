@@ -12,7 +12,11 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.timeout(400),
+    pytest.mark.rotating("router/http", "tests/clients/conftest.py", "tests/clients/javascript"),
+]
 
 SOURCE = Path(__file__).parent / "javascript"
 SESSION_TIMEOUT_S = 120

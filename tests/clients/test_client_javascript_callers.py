@@ -13,7 +13,13 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.slow,
+    pytest.mark.rotating(
+        "router/http", "tests/clients/conftest.py", "local/explore/callers.js", "tests/clients/javascript"
+    ),
+]
 
 SOURCE = Path(__file__).parent / "javascript"
 EXPLORE = Path(__file__).parents[2] / "local" / "explore"

@@ -21,7 +21,10 @@ from testbed.harness.settings import HOST, free_http_port
 from testbed.harness.waiting import wait_until
 from wire import api_pb2, services
 
-pytestmark = pytest.mark.cluster
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.rotating("router/http", "tests/clients/conftest.py", "client", "docs/reference/security.md"),
+]
 
 PAGE = Path(__file__).parents[2] / "docs" / "reference" / "security.md"
 # The timeouts stand in for nginx's defaults of 60 s, and the last server shows what they do to a session.

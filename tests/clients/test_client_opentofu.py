@@ -13,7 +13,11 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600)]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.timeout(600),
+    pytest.mark.rotating("router/http", "tests/clients/conftest.py", "docs/guides/terraform.md"),
+]
 
 PAGE = Path(__file__).parents[2] / "docs" / "guides" / "terraform.md"
 # A local folder as the only installation method: OpenTofu never asks a registry.

@@ -20,7 +20,10 @@ from local.security.credentials import read_accounts
 from runtime.clock import SystemClock
 from testbed.harness.cluster import LocalCluster
 
-pytestmark = pytest.mark.cluster
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.rotating("router/http", "tests/clients/conftest.py", "access", "client", "router/access"),
+]
 
 WRONG_SECRET = "The request signature we calculated does not match the signature you provided"
 DENIED = "user/app is not authorized to perform: dynamodb:ListTables .* because no identity-based policy allows"

@@ -17,7 +17,10 @@ from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until
 
-pytestmark = pytest.mark.cluster
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.rotating("access", "dynamo/arns.py", "router/access", "topology/settings/account.py"),
+]
 
 ACCOUNT = "012345670123"
 TABLE = f"arn:aws:dynamodb:us-east-1:{ACCOUNT}:table/orders"

@@ -13,7 +13,7 @@ import pytest
 
 from testbed.harness.cluster import LocalCluster
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400), pytest.mark.rotating("dax", "tests/conformance")]
 
 # The other files test operations that DAX does not have: table management and PartiQL.
 TOPICS = (

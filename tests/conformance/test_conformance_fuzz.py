@@ -17,7 +17,11 @@ from fuzz_requests import RequestMaker, operations
 
 from testbed.harness.http import HttpConnection
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.timeout(300),
+    pytest.mark.rotating("dynamo", "router", "tests/conformance/fuzz_requests.py"),
+]
 
 BODIES = 250
 # Of what makes and changes tables, fewer: each takes the catalog's time, and the account's tables are limited.

@@ -23,7 +23,11 @@ from cli.policy.recorder import Recorder
 from local.data_dir.folder import ClusterFolder
 from testbed.harness.cluster import LocalCluster
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600)]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.timeout(600),
+    pytest.mark.rotating("access", "router/access", "tests/conformance"),
+]
 
 HERE = Path(__file__).parent
 POLICY = HERE / "recorded_policy.json"

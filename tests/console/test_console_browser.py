@@ -32,7 +32,11 @@ from testbed.harness.cluster import LocalCluster
 from testbed.harness.regions import running_regions
 from testbed.harness.waiting import wait_until
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.timeout(400),
+    pytest.mark.rotating("server/admin", "tests/console", separate=True),
+]
 
 SOURCE = Path(__file__).parent / "browser"
 BROWSERS = ("chromium", "chromium-browser", "google-chrome")

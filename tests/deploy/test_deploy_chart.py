@@ -12,7 +12,7 @@ from scripts.generate_kustomize import CHART, FILES, FOLDER, generated
 from topology.settings.cluster import load_settings
 from wire.tls_roles import ANY_HOST, ROLES, role_in
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.rotating("deploy")]
 
 S3 = "archive.s3.url=s3://backups,archive.s3.endpoint=http://s3.shop,archive.s3.credentialsSecret=s3"
 EVERYTHING = f"security.enabled=true,dax.enabled=true,monitoring.enabled=true,image.pullSecrets[0]=registry,{S3}"

@@ -31,7 +31,11 @@ from testbed.harness.settings import HOST, free_http_port
 from testbed.harness.waiting import wait_until
 from topology.settings.cluster import load_settings
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.timeout(120),
+    pytest.mark.rotating("deploy", "node/base/counters.py", "router/metrics.py"),
+]
 
 SCRAPES = yaml.safe_load((FOLDER / "prometheus.yml").read_text())["scrape_configs"]
 DASHBOARDS: dict[str, Any] = {path.name: json.loads(path.read_text()) for path in sorted(OUTPUT.glob("*.json"))}

@@ -19,7 +19,7 @@ from deploy.project import FILE
 from local.data_dir.folder import ClusterFolder
 from topology.settings.cluster import NodeSettings, RouterSettings, load_settings
 
-pytestmark = pytest.mark.unit
+pytestmark = [pytest.mark.unit, pytest.mark.rotating("deploy")]
 
 FOLDER = ROOT / "deploy" / "kubernetes"
 SETTINGS = load_settings((FOLDER / "cluster.yaml").read_text(), "cluster.yaml")

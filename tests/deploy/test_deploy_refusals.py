@@ -216,6 +216,7 @@ def test_the_firewall_is_as_before_but_for_what_others_changed_meanwhile() -> No
     assert ":FORWARD ACCEPT" in without_docker(AFTER, "")
 
 
+@pytest.mark.rotating("deploy")
 @pytest.mark.slow
 def test_the_chaos_command_that_is_run_exists_whatever_is_installed() -> None:
     # `trizone chaos` is found through the installed distribution, which may be older than this tree.

@@ -20,7 +20,7 @@ from local.security.credentials import read_accounts
 from scripts.compose.up import SECURE, call
 from topology.settings.certificates import certificates_of
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.rotating("deploy")]
 
 BASE: dict[str, Any] = yaml.safe_load(FILE.read_text())["services"]
 OVERLAY: dict[str, Any] = yaml.safe_load(SECURE.read_text())["services"]

@@ -83,6 +83,7 @@ def port(tmp_path: Path) -> Iterator[int]:
         yield free_ports(tmp_path, HOST, 4, (), claims.claim)
 
 
+@pytest.mark.rotating("deploy")
 @pytest.mark.cluster
 def test_db_path_keeps_shared_tables_after_a_kill(tmp_path: Path, port: int) -> None:
     old_file, link, endpoint = tmp_path / "shared-local-instance.db", tmp_path / "state/data", f"http://{HOST}:{port}"
@@ -135,6 +136,7 @@ def test_no_db_path_can_collide_with_the_link_of_the_image() -> None:
     assert "trizone" not in Path(link).parts
 
 
+@pytest.mark.rotating("deploy")
 @pytest.mark.integration
 @pytest.mark.slow
 def test_a_db_path_that_does_not_exist_is_not_created(tmp_path: Path) -> None:
@@ -144,6 +146,7 @@ def test_a_db_path_that_does_not_exist_is_not_created(tmp_path: Path) -> None:
     assert not (tmp_path / "typo").exists()
 
 
+@pytest.mark.rotating("deploy")
 @pytest.mark.integration
 @pytest.mark.slow
 @pytest.mark.parametrize("flag", ["-port", "--control-port"])

@@ -15,7 +15,7 @@ import pytest
 from testbed.harness.cluster import LocalCluster
 from testbed.load import result as results
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.rotating("testbed/load", "cli/load")]
 
 
 def command(cluster: LocalCluster, folder: Path, *arguments: str) -> list[str]:

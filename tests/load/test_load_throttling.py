@@ -213,6 +213,7 @@ def test_initial_items_wait_for_capacity_while_there_is_progress() -> None:
         run_jumping(fill(Trickle(budget=1)))
 
 
+@pytest.mark.rotating("testbed/load", "cli/load")
 @pytest.mark.cluster
 @pytest.mark.parametrize("via", ["http", "sdk"])
 def test_a_throttled_run_loses_nothing_and_keeps_its_table_for_trizone_keys(

@@ -35,6 +35,7 @@ def test_spelling(called_as: str, folder: Path, on_path: str | None, expected: s
     assert command_name(called_as, folder, on_path) == expected
 
 
+@pytest.mark.rotating("local", "services/reset.py", "testbed/harness")
 @pytest.mark.parametrize("arguments", [["status"], ["logs", "n1"]], ids=["status", "logs"])
 @pytest.mark.slow
 def test_a_hint_can_be_typed_as_it_stands(tmp_path: Path, arguments: list[str]) -> None:

@@ -306,6 +306,7 @@ def closed_port() -> int:
     return port
 
 
+@pytest.mark.rotating("local", "services/reset.py", "testbed/harness")
 @pytest.mark.slow
 def test_probes_tell_a_silent_process_from_a_missing_one(silent_port: int, closed_port: int) -> None:
     def node(name: str, port: int) -> NodeSettings:

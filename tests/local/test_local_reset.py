@@ -24,7 +24,7 @@ from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.rotating("local", "services/reset.py", "testbed/harness")]
 
 REGIONS = ("us-east-1", "us-east-2", "us-west-2")
 TABLES = "arn:aws:dynamodb:us-east-1:000000000000:table"

@@ -20,7 +20,12 @@ from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until
 
-pytestmark = pytest.mark.cluster
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.rotating(
+        "local", "services/reset.py", "testbed/harness", "node/background", "topology/catalog/reset.py"
+    ),
+]
 
 ITEM = {"pk": {"S": "mine"}, "owner": {"S": "ada"}}
 PLAIN = {

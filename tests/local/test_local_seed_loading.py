@@ -23,7 +23,7 @@ from local.seed.remembered import Source, remember_seed, remembered_seed, unfini
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.regions import LocalRegions, running_regions
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.rotating("local", "services/reset.py", "testbed/harness")]
 
 SEEDS = Path(__file__).parent / "seeds"
 EAST, WEST = "us-east-2", "us-west-2"

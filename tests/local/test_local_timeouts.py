@@ -21,7 +21,11 @@ from topology.settings.cluster import NodeSettings
 from wire.channels import failure_reason
 from wire.http2.client import rpc_error
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.slow,
+    pytest.mark.rotating("local", "services/reset.py", "testbed/harness"),
+]
 
 
 @pytest.fixture

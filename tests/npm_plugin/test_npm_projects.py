@@ -9,7 +9,11 @@ from pathlib import Path
 import pytest
 from npm_project import Project, running_cluster
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.timeout(400),
+    pytest.mark.rotating("plugins/npm", "local/control", "tests/npm_plugin"),
+]
 
 
 @pytest.fixture(scope="module")

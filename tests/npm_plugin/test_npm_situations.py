@@ -18,7 +18,11 @@ from pytest_trizone.uploads import uploads_of
 from local.seed.files import find_files
 from testbed.harness.waiting import wait_until
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.timeout(400),
+    pytest.mark.rotating("plugins/npm", "local/control", "tests/npm_plugin"),
+]
 
 TOOLS = pytest.mark.parametrize("tool", ["vitest", "jest"])
 

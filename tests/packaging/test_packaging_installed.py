@@ -22,7 +22,11 @@ from runtime import compiled
 from testbed.harness.clients import client_of, make_table
 from testbed.harness.cluster import processes_below
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.timeout(300),
+    pytest.mark.rotating("local/compiling", "runtime/compiled.py", "trizone_server"),
+]
 
 ROOT = Path(__file__).parents[2]
 EXAMPLE = ROOT / "examples" / "gift_cards"

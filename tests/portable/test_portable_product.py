@@ -17,7 +17,7 @@ from testbed.harness.waiting import wait_until
 
 ROOT = Path(__file__).parents[2]
 COVERED = "runtime/system", "tests/support/like_macos", "tests/support/portable_mode.py"
-pytestmark = [pytest.mark.cluster, pytest.mark.rotating(*COVERED, "local/data_dir", "local/temporary")]
+pytestmark = [pytest.mark.cluster, pytest.mark.rotating(*COVERED, "local/data_dir", "local/temporary", separate=True)]
 # Leaves a child whose environment is unreadable, and prints each signal that it gets. SIGTERM ends it with status 7.
 LISTENER = """
 import signal, subprocess, sys

@@ -12,7 +12,21 @@ from xml.etree import ElementTree
 
 import pytest
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600)]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.timeout(600),
+    pytest.mark.rotating(
+        "plugins/pytest",
+        "local/control",
+        "local/data_dir",
+        "local/reset",
+        "local/temporary",
+        "cli/explore.py",
+        "examples",
+        "local/explore",
+        "services/interception",
+    ),
+]
 
 ROOT = Path(__file__).parents[2]
 

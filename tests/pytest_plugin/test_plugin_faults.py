@@ -28,7 +28,10 @@ from local.clients.request_faults import RequestFaults
 from local.data_dir.folder import ClusterFolder
 from trizone_server.testing import Cluster, TrizoneError
 
-pytestmark = pytest.mark.cluster
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.rotating("plugins/pytest", "local/control", "local/data_dir", "local/reset", "local/temporary"),
+]
 
 NO_RETRIES = Config(retries={"total_max_attempts": 1})
 

@@ -12,7 +12,19 @@ import pytest
 from built_wheels import PIP, build, install, pinned_packages
 from plugin_helpers import ORDERS
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.timeout(300),
+    pytest.mark.rotating(
+        "plugins/pytest",
+        "local/control",
+        "local/data_dir",
+        "local/reset",
+        "local/temporary",
+        "pyproject.toml",
+        "trizone_server",
+    ),
+]
 
 ROOT = Path(__file__).parents[2]
 TESTS = """

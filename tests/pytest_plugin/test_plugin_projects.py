@@ -15,7 +15,10 @@ from plugin_helpers import ORDERS, run_wide_project
 
 from testbed.harness.waiting import wait_until
 
-pytestmark = pytest.mark.cluster
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.rotating("plugins/pytest", "local/control", "local/data_dir", "local/reset", "local/temporary"),
+]
 
 PYTEST = (sys.executable, "-m", "pytest", "-q", "-W", "error", "--strict-config", "--strict-markers")
 PLUGIN = ("-p", "trizone")

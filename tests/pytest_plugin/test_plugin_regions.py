@@ -22,7 +22,10 @@ from pytest_trizone.shared import SharedCluster
 from testbed.harness.waiting import wait_until
 from trizone_server.testing import TrizoneError
 
-pytestmark = pytest.mark.cluster
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.rotating("plugins/pytest", "local/control", "local/data_dir", "local/reset", "local/temporary"),
+]
 
 EAST, WEST = "us-east-1", "us-west-2"
 STRANGER = {"aws_access_key_id": "own", "aws_secret_access_key": "own"}

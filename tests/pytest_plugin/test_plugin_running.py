@@ -20,7 +20,10 @@ from local.base.processes import module_command
 from local.settings.ports import PortClaims, free_ports
 from testbed.harness.settings import HOST
 
-pytestmark = pytest.mark.cluster
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.rotating("plugins/pytest", "local/control", "local/data_dir", "local/reset", "local/temporary"),
+]
 
 
 @pytest.fixture(scope="module")

@@ -22,7 +22,7 @@ from dynamo.streams.iterators import decode_iterator, encode_iterator
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.rotating("client", "router/rpc")]
 
 KEYS = [str(number) for number in range(20)]
 

@@ -27,7 +27,7 @@ from trizone.caller import Kind, kind_of
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.rotating("client", "router/rpc")]
 
 COUNTERS = 8
 WORKERS = 64

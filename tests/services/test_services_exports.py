@@ -23,7 +23,7 @@ from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until
 from topology.base.ring import HASH_BYTES
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400), pytest.mark.rotating("services/exports", "services/jobs")]
 
 Json = dict[str, Any]
 until = partial(wait_until, timeout_s=120)

@@ -25,7 +25,7 @@ from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400), pytest.mark.rotating("services/imports", "services/jobs")]
 
 Json = dict[str, Any]
 until = partial(wait_until, timeout_s=150)

@@ -21,7 +21,7 @@ from testbed.harness.cluster import LocalCluster
 from testbed.harness.settings import HOST
 from testbed.harness.waiting import wait_until
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400), pytest.mark.rotating("services/archive")]
 
 Json = dict[str, Any]
 BUCKETS = ("archive", "files", "private")

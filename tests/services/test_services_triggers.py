@@ -37,7 +37,7 @@ from testbed.harness.clients import client_of, make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.rotating("services/triggers", "services/jobs")]
 
 KINESIS_ARN = "arn:aws:kinesis:us-east-1:000000000000:stream/changes"
 INVALID = "InvalidParameterValueException"

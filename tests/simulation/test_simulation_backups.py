@@ -17,7 +17,7 @@ from simulation.workloads.backups import Backups
 from simulation.world import Violation
 from wire import data_pb2, log_pb2
 
-pytestmark = [pytest.mark.simulation, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.simulation, pytest.mark.timeout(400), pytest.mark.rotating("simulation", "services/backups")]
 
 
 def test_a_transaction_counts_at_its_commit_time_and_a_cancelled_one_never() -> None:

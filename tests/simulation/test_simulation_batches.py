@@ -22,6 +22,7 @@ def test_a_short_run_with_faults_has_no_violation() -> None:
     assert report.answered > 0
 
 
+@pytest.mark.rotating("simulation", "replication")
 def test_core_seeds_find_no_violation_and_reach_most_rare_situations() -> None:
     with Pool(2, ["core"]) as workers:
         outcomes = list(workers.run(iter(range(1, CORE_SEEDS + 1)), lambda: True))

@@ -25,7 +25,7 @@ from simulation.dax import run
 from simulation.dax.plan import DaxFault, draw_plan
 from simulation.run import run_seed
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.simulation, pytest.mark.rotating("simulation", "dax", separate=True)]
 
 SEEDS_MAX = 48
 STALE = r"was acknowledged|during a write|but the table has"

@@ -19,7 +19,7 @@ from replication.raft.rebuild import RebuildRequests
 from simulation.knobs import Fault, IndexLimits, Load
 from wire import log_pb2
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.simulation, pytest.mark.rotating("simulation", separate=True)]
 
 
 def forget_applied_index(patch: Patch) -> None:

@@ -20,7 +20,7 @@ from simulation.network import Network, Stream
 from simulation.router import RouterProcess
 from wire import data_pb2, log_pb2
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.simulation, pytest.mark.rotating("simulation", separate=True)]
 
 
 def reorder_the_transport(patch: Patch) -> None:

@@ -19,7 +19,7 @@ from replication.raft.replicator import Replicator
 from simulation.run import run_seed
 from topology.base.ring import PARTITIONS_MAX
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.simulation, pytest.mark.rotating("simulation", separate=True)]
 
 SEEDS_MAX = 400
 

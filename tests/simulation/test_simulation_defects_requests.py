@@ -17,7 +17,7 @@ from simulation.knobs import Fault, Load
 from simulation.run import run_seed
 from wire import data_pb2
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.simulation, pytest.mark.rotating("simulation", separate=True)]
 
 
 def forget_requests_at_failover(patch: Patch) -> None:

@@ -270,6 +270,7 @@ DEFECTS = [
 ]
 
 
+@pytest.mark.rotating("simulation", separate=True)
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("case", DEFECTS, ids=name_of)
 def test_the_simulation_finds_a_defect_of_splits(monkeypatch: pytest.MonkeyPatch, case: Defect) -> None:

@@ -30,7 +30,7 @@ from topology.placement.moves import find
 from topology.settings.archive import ArchiveSettings
 from wire import data_pb2
 
-pytestmark = [pytest.mark.simulation, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.simulation, pytest.mark.timeout(400), pytest.mark.rotating("simulation", separate=True)]
 
 SEEDS_MAX = 3
 

@@ -25,7 +25,7 @@ from simulation.transactions import leaders_of
 from topology.settings.cluster import StreamSettings
 from wire import data_pb2
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.simulation, pytest.mark.rotating("simulation", separate=True)]
 
 Json = dict[str, Any]
 TABLE = "scripted"

@@ -32,7 +32,11 @@ from simulation.regions.writers import Writers
 from topology.settings.cluster import DAY_MS, StreamSettings
 from wire import data_pb2
 
-pytestmark = [pytest.mark.simulation, pytest.mark.usefixtures("fixed_nodes")]
+pytestmark = [
+    pytest.mark.simulation,
+    pytest.mark.usefixtures("fixed_nodes"),
+    pytest.mark.rotating("simulation", separate=True),
+]
 
 Patch = pytest.MonkeyPatch
 EAST, WEST, THIRD = REGIONS

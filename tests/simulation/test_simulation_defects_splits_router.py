@@ -25,7 +25,7 @@ from simulation.workloads.base import WORKERS, Workload
 from simulation.world import Violation
 from wire import data_pb2
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.simulation, pytest.mark.rotating("simulation", separate=True)]
 
 TABLE = "steady"
 KEYS = [f"k{number:02}" for number in range(6 * WORKERS)]

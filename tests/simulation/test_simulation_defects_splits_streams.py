@@ -21,7 +21,7 @@ from simulation.workloads import streams
 from topology.settings.cluster import StreamSettings
 from wire import data_pb2
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.simulation, pytest.mark.rotating("simulation", separate=True)]
 
 
 def look_for_parents_in_the_same_partition(patch: Patch) -> None:

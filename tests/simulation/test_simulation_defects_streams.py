@@ -19,7 +19,7 @@ from simulation.knobs import Fault, Load
 from topology.settings.cluster import StreamSettings
 from wire import changes, data_pb2
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.simulation, pytest.mark.rotating("simulation", separate=True)]
 
 _LOST = "chain is broken|lost|first record|records for"
 

@@ -12,7 +12,7 @@ from defect_support import Defect, must_be_caught, name_of
 from node.leader.leadership import Leadership
 from simulation.knobs import Fault, Load
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.simulation, pytest.mark.rotating("simulation", separate=True)]
 
 _BOTH = (Load.TRANSACTIONS, Load.TRANSFERS)
 _TORN = (Fault.TORN, Fault.TORN, Fault.TRANSFER)

@@ -23,7 +23,11 @@ from simulation.world import Violation, World
 from topology.catalog import encryption
 from wire import catalog_pb2 as pb
 
-pytestmark = [pytest.mark.simulation, pytest.mark.timeout(400)]
+pytestmark = [
+    pytest.mark.simulation,
+    pytest.mark.timeout(400),
+    pytest.mark.rotating("simulation", "node/encryption", separate=True),
+]
 
 Patch = pytest.MonkeyPatch
 # These runs are the shortest.

@@ -22,7 +22,7 @@ from testbed.histories.features.expiry import ATTRIBUTE
 from testbed.histories.features.table import Restored
 from testbed.histories.streams import by_item
 
-pytestmark = [pytest.mark.simulation, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.simulation, pytest.mark.timeout(400), pytest.mark.rotating("simulation")]
 
 SEED = 7
 

@@ -16,8 +16,14 @@ from simulation.model.rules import Rules
 from simulation.model.search import PAIRS, search
 from simulation.model.state import CHILD, INTACT, PARENT, Bounds, first_state
 
+COVERED = (
+    *("simulation/model", "simulation/disks/recoverable.py", "simulation/lone.py", "replication"),
+    *("node/background/move_steps.py", "node/background/replica_mover.py", "node/hosting/placement.py"),
+    *("node/splitting", "node/evaluation/split_ranges.py", "node/hosting/child_replicas.py", "node/leader/splits.py"),
+    *("node/leader/leadership.py", "node/storage/in_memory.py", "topology/placement/moves.py"),
+)
 # The model passes stubs to the product's code, which compiled code would refuse.
-pytestmark = [pytest.mark.simulation, pytest.mark.interpreted]
+pytestmark = [pytest.mark.simulation, pytest.mark.interpreted, pytest.mark.rotating(*COVERED, separate=True)]
 
 ROOT = Path(__file__).parents[2]
 STUCK = "decision 0012 promises a recovery, but no steps lead to a state in which all keys are served"
@@ -109,9 +115,8 @@ def test_an_unknown_pair_is_named(capsys):
 
 
 @pytest.mark.fast
-def test_the_searches_run_in_ci_when_a_module_that_the_model_imports_changes(request):
-    covered = {ROOT / path for path in request.node.get_closest_marker("rotating").args}
-    assert ROOT / "simulation" not in covered
+def test_the_searches_run_in_ci_when_a_module_that_the_model_imports_changes():
+    covered = {ROOT / path for path in COVERED}
     imported = set()
     for source in (ROOT / "simulation/model").glob("*.py"):
         for node in ast.walk(parse_source(source.read_text())):

@@ -112,6 +112,7 @@ DEFECTS = [
 ]
 
 
+@pytest.mark.rotating("simulation", separate=True)
 @pytest.mark.parametrize("case", DEFECTS, ids=name_of)
 def test_the_simulation_catches_defects_in_node_changes(monkeypatch: pytest.MonkeyPatch, case: Defect) -> None:
     must_be_caught(monkeypatch, case)

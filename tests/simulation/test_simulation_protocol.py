@@ -45,6 +45,7 @@ def first_found(kind: type[Run], seeds: range) -> tuple[int, str]:
     return 0, ""
 
 
+@pytest.mark.rotating("simulation")
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("defect", DEFECTS, ids=lambda defect: defect.__name__)
 def test_every_broken_promise_is_noticed(

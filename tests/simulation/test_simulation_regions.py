@@ -16,7 +16,11 @@ from simulation.regions import run
 from simulation.report import Report
 from simulation.run import run_seed
 
-pytestmark = [pytest.mark.simulation, pytest.mark.timeout(400)]
+pytestmark = [
+    pytest.mark.simulation,
+    pytest.mark.timeout(400),
+    pytest.mark.rotating("simulation", "services/global_tables"),
+]
 
 
 @pytest.fixture(scope="module")

@@ -26,7 +26,7 @@ from simulation.progress import Bar, Lines
 from simulation.run import run_seed
 from simulation.situations import NAMES
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.simulation, pytest.mark.rotating("simulation")]
 
 ROOT = Path(__file__).parents[2]
 # A worker whose partitions never store what they have applied.

@@ -20,7 +20,7 @@ from simulation.trace import Trace
 from simulation.workloads.registers import Registers
 from simulation.world import World
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.simulation, pytest.mark.rotating("simulation")]
 
 
 @pytest.fixture(scope="module")

@@ -11,7 +11,7 @@ from router.capacity.account import Account
 from router.capacity.tickets import Ticket
 from simulation.knobs import Fault, Load
 
-pytestmark = [pytest.mark.simulation, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.simulation, pytest.mark.timeout(400), pytest.mark.rotating("simulation", separate=True)]
 
 SHORT: dict[str, Any] = {"adds_index": False, "faults_end_s": 3.0, "request_rate": 20.0}
 

@@ -106,6 +106,7 @@ def end_early(page: _PagePending, _failure: object) -> None:
     page.run._respond(0.0)
 
 
+@pytest.mark.rotating("simulation", separate=True)
 @pytest.mark.parametrize(("defect", "found_as"), [(start_over, "repeats an item"), (end_early, "misses")])
 def test_a_wrong_reaction_to_a_split_is_found(
     cluster: SearchedCluster, monkeypatch: Patch, defect: Any, found_as: str
@@ -194,6 +195,7 @@ CASES = [
 ]
 
 
+@pytest.mark.rotating("simulation", separate=True)
 @pytest.mark.parametrize("case", CASES, ids=name_of)
 def test_a_defect_in_vector_indexes_is_found(monkeypatch: Patch, case: Defect) -> None:
     must_be_caught(monkeypatch, case)

@@ -1,14 +1,18 @@
 """Pytest plugin: with `--rotate-since COMMIT`, runs only some of the slow tests that are marked `rotating`.
 
-The marker's arguments are the files and directories that the test covers. The test runs if one of them, or its own
-file, differs from COMMIT. The rotating tests are also dealt into shares, and the hash of HEAD selects one share that
-runs in any case. With `together=True`, a file's tests are in the same share, because they use one expensive fixture.
-The summary lists the tests that were left out.
+A test without the marker always runs. The marker's arguments are the files and directories that the test covers. The
+test runs if one of them, its own file, or a module that its seeded defect patches differs from COMMIT.
+
+The rotating tests are also dealt into shares, and the hash of HEAD selects one share that runs in any case. A file's
+tests are in the same share, because they often use one expensive fixture. With `separate=True`, they are dealt out one
+by one. The summary lists the tests that were left out.
 """
 
 from __future__ import annotations
 
+import inspect
 import subprocess
+from collections.abc import Iterator
 from itertools import groupby
 from pathlib import Path
 
@@ -45,9 +49,17 @@ def _share_of_head(root: Path) -> int:
     return int(_git(root, "rev-parse", "HEAD"), 16) % SHARES
 
 
+def _modules_of_defects(item: pytest.Item) -> Iterator[str]:
+    """The files that define the test's seeded defect and the names that it uses, such as the class that it patches."""
+    for parameter in item.callspec.params.values() if hasattr(item, "callspec") else ():
+        if inspect.isfunction(defect := getattr(parameter, "defect", parameter)):
+            modules = map(inspect.getmodule, (parameter, defect, *inspect.getclosurevars(defect).globals.values()))
+            yield from filter(None, (getattr(module, "__file__", "") for module in modules))
+
+
 def _covered_paths(item: pytest.Item) -> set[Path]:
-    root = item.config.rootpath
-    return {item.path, *(root / name for marker in item.iter_markers("rotating") for name in marker.args)}
+    named = [name for marker in item.iter_markers("rotating") for name in marker.args]
+    return {item.path, *(item.config.rootpath / name for name in (*named, *_modules_of_defects(item)))}
 
 
 def _shares(rotating: list[pytest.Item]) -> dict[pytest.Item, int]:
@@ -55,15 +67,18 @@ def _shares(rotating: list[pytest.Item]) -> dict[pytest.Item, int]:
     positions: dict[object, int] = {}
     shares = {}
     for item in rotating:
-        is_together = any(marker.kwargs.get("together") for marker in item.iter_markers("rotating"))
-        shares[item] = positions.setdefault(item.path if is_together else item, len(positions)) % SHARES
+        is_separate = any(marker.kwargs.get("separate") for marker in item.iter_markers("rotating"))
+        shares[item] = positions.setdefault(item if is_separate else item.path, len(positions)) % SHARES
     return shares
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    # A renamed directory would otherwise never count as changed.
-    if item.get_closest_marker("rotating") and (missing := [str(p) for p in _covered_paths(item) if not p.exists()]):
-        raise pytest.UsageError(f"{item.nodeid} covers paths that do not exist: {', '.join(sorted(missing))}")
+    for marker in item.iter_markers("rotating"):
+        if not marker.args:
+            raise pytest.UsageError(f"{item.nodeid} is marked rotating, but does not name the paths that it covers")
+        # A renamed directory would otherwise never count as changed.
+        if missing := [name for name in marker.args if not (item.config.rootpath / name).exists()]:
+            raise pytest.UsageError(f"{item.nodeid} covers paths that do not exist: {', '.join(missing)}")
 
 
 # After pytest has applied `-m`.

@@ -15,7 +15,11 @@ from suite_rotation import SHARES
 
 from local.base.processes import usable_cores
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.slow,
+    pytest.mark.rotating("tests/support/suite_rotation.py", "tests/support/suite_tiers.py"),
+]
 
 HERE = Path(__file__).parent
 FILES = {
@@ -79,7 +83,7 @@ def test_a_parallel_run_shows_what_its_workers_measured_and_the_slowest_files(tm
 ROTATING = {
     "test_each.py": f"""
 pytestmark = pytest.mark.cluster
-@pytest.mark.rotating("tool")
+@pytest.mark.rotating("tool", separate=True)
 @pytest.mark.parametrize("number", range({SHARES}))
 def test_each(number): pass
 @pytest.mark.rotating("tool")
@@ -88,11 +92,20 @@ def test_fast(): pass
 def test_always(): pass
 """,
     "test_pair.py": """
-pytestmark = [pytest.mark.cluster, pytest.mark.rotating("page.md", together=True)]
+pytestmark = [pytest.mark.cluster, pytest.mark.rotating("page.md")]
 def test_first(): pass
 def test_second(): pass
 """,
 }
+SEEDED_DEFECT = """
+import pytest
+from patched import Leader
+def never_commits(patch): patch.setattr(Leader, "commits", False)
+@pytest.mark.simulation
+@pytest.mark.rotating("tool")
+@pytest.mark.parametrize("defect", [never_commits])
+def test_found(defect): pass
+"""
 OVERVIEW = Path("tool", "OVERVIEW.md")
 EACH, PAIR, ALWAYS = {f"each[{number}]" for number in range(SHARES)}, {"first", "second"}, {"fast", "always"}
 
@@ -160,6 +173,30 @@ def test_a_test_runs_when_what_it_covers_has_changed(
     if is_committed:
         commit_with_share(repository, 1)
     assert selected(repository, "--rotate-since=base") == ALWAYS | {"each[1]"} | expected
+
+
+def test_unmarked_simulation_test_always_runs(repository: Path) -> None:
+    (repository / "tests" / "simulation").mkdir()
+    text = f"@pytest.mark.simulation\n@pytest.mark.parametrize('number', range({SHARES}))\ndef test_new(number): pass"
+    (repository / "tests" / "simulation" / "test_simulation_defects.py").write_text(f"import pytest\n{text}\n")
+    commit_with_share(repository, 1)
+    assert selected(repository, "--rotate-since=HEAD") >= {f"new[{number}]" for number in range(SHARES)}
+
+
+def test_seeded_defect_runs_when_the_module_that_it_patches_has_changed(repository: Path) -> None:
+    patched = repository / "patched.py"
+    patched.write_text("class Leader: pass\n")
+    (repository / "tests" / "test_seeded.py").write_text(SEEDED_DEFECT)
+    commit_with_share(repository, SHARES - 1)
+    assert "found[never_commits]" not in selected(repository, "--rotate-since=HEAD")
+    patched.write_text("class Leader: commits = True\n")
+    assert "found[never_commits]" in selected(repository, "--rotate-since=HEAD")
+
+
+def test_marker_without_paths_is_an_error(tmp_path: Path) -> None:
+    done = run_suite(tmp_path, {"test_a.py": "@pytest.mark.cluster\n@pytest.mark.rotating\ndef test_it(): pass"})
+    assert done.returncode != 0
+    assert "test_a.py::test_it is marked rotating, but does not name the paths" in done.stdout + done.stderr
 
 
 def test_an_unknown_commit_or_a_missing_path_is_an_error(repository: Path) -> None:
