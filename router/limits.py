@@ -125,6 +125,8 @@ EVENTUAL_PAGE_MS_MAX: Final = 1_000
 # The router stops waiting for a write if its node has been silent for this long and another node now leads the
 # partition. The write is then in doubt: it is retried on the new leader, or fails with an unknown outcome.
 DEPOSED_SILENCE_MS_MAX: Final = 500
+# If a node sends nothing while an operation waits this long, the router checks whether their link is cut.
+SUSPECT_LINK_MS: Final = 300
 # How long the write check waits for the leaders of all partitions. It is longer than an election, and short enough for
 # an operator who checks the status of a broken cluster.
 WRITE_CHECK_MS = 1_500

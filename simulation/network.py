@@ -8,6 +8,7 @@ the same bytes as in the real transport.
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from replication.messages import PeerMessage, decode, encode_into
@@ -85,6 +86,8 @@ class Network:
         self._cuts: dict[tuple[str, str], int] = {}
         # The number of calls to `heal_all`. It keeps the timer of an earlier cut from ending a later cut.
         self._healings = 0
+        # Called with the source and target of a link that is no longer cut.
+        self.on_healed: Callable[[tuple[str, str]], None] = lambda _pair: None
         self._slow: dict[tuple[str, str], tuple[float, float]] = {}
         self._lossy: dict[tuple[str, str], tuple[float, float]] = {}
 
@@ -310,6 +313,7 @@ class Network:
         self._cuts[pair] = max(0, self._cuts.get(pair, 0) - 1)
         if self._cuts[pair]:
             return
+        self.on_healed(pair)
         stream = self._streams.get(pair)
         if stream is not None and not stream.is_broken:
             stalled, stream.stalled = stream.stalled, []

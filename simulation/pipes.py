@@ -233,6 +233,7 @@ class Pipes:
         self._connections: dict[_Connection, None] = {}
         self._cuts: dict[tuple[str, str], int] = {}
         self._slow: dict[tuple[str, str], tuple[float, float]] = {}
+        network.on_healed = self._release
 
     # ------------------------------------------------------------------ processes
     def serve(self, address: str, server: Server) -> None:
@@ -392,7 +393,10 @@ class Pipes:
 
     def _heal(self, pair: tuple[str, str]) -> None:
         self._cuts[pair] = max(0, self._cuts.get(pair, 0) - 1)
-        if self._cuts[pair]:
+        self._release(pair)
+
+    def _release(self, pair: tuple[str, str]) -> None:
+        if self.is_cut(*pair):
             return
         for connection in self._between(*pair):
             for flow in (connection.outbound, connection.inbound):

@@ -10,6 +10,7 @@ from node.background.leaders import LeaderDaemon
 from node.background.replica_mover import ReplicaDaemon
 from node.encryption.upkeep import EncryptionUpkeep
 from node.process.grpc_service import NodeService
+from node.relay.wiring import NodeRelay
 from node.storage.replica_sizes import Disk, Share, Size
 from runtime.machine import Machine
 from runtime.pacing import Pacer
@@ -89,7 +90,8 @@ class NodeServices:
             return {one: Size(memtable_bytes=machine.knobs.automatic_split_bytes + 1) for one in shares if is_growing()}
 
         disk = Disk(sizes, host.space.spare_bytes)
-        tables = LateTableDaemon(host, clock, upkeep, pipes.open_channel(process), disk=disk)
+        relay = NodeRelay(host, founding.cluster_id, clock, pipes.open_channel(process), tasks)
+        tables = LateTableDaemon(host, clock, upkeep, relay.detours, pipes.open_channel(process), disk=disk)
         tables.held_reports = held_reports
         replicas = ReplicaDaemon(host, clock, lambda: tables.confirmed_at, tables.changed)
         sweeper = ExpirySweeper(host, clock, settings.background.ttl_sweep_interval_ms / 1000)
@@ -110,12 +112,15 @@ class NodeServices:
         tasks.start("expiry", sweeper.run())
         if machine.knobs.automatic_split_bytes:
             tasks.start("split-watch", tables.split_watch.run(Machine(), process.store))
+        pipe = watched_pipe(process, service.pipe)
+        relays = relay.handlers(pipe, service.report)
         pipes.serve(
             machine.address,
             Server(
                 process,
                 {
-                    services.DATA_PIPE: (data_pb2.RouterFrame.FromString, watched_pipe(process, service.pipe)),
+                    services.DATA_PIPE: (data_pb2.RouterFrame.FromString, pipe),
+                    **{path: (data_pb2.RelayFrame.FromString, handler) for path, handler in relays.items()},
                     services.CONTROL_REPORTS: (data_pb2.NodeReport.FromString, services.repeated(service.report)),
                 },
                 {

@@ -540,20 +540,22 @@ class ExhaustedIndex(_message.Message):
     def __init__(self, index_id: _Optional[int] = ..., key_ranges: _Optional[_Iterable[int]] = ..., slices: _Optional[int] = ...) -> None: ...
 
 class RouterHello(_message.Message):
-    __slots__ = ("router_id", "cluster_id", "az", "process_id", "stream", "level")
+    __slots__ = ("router_id", "cluster_id", "az", "process_id", "stream", "level", "via")
     ROUTER_ID_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     AZ_FIELD_NUMBER: _ClassVar[int]
     PROCESS_ID_FIELD_NUMBER: _ClassVar[int]
     STREAM_FIELD_NUMBER: _ClassVar[int]
     LEVEL_FIELD_NUMBER: _ClassVar[int]
+    VIA_FIELD_NUMBER: _ClassVar[int]
     router_id: str
     cluster_id: str
     az: str
     process_id: bytes
     stream: int
     level: int
-    def __init__(self, router_id: _Optional[str] = ..., cluster_id: _Optional[str] = ..., az: _Optional[str] = ..., process_id: _Optional[bytes] = ..., stream: _Optional[int] = ..., level: _Optional[int] = ...) -> None: ...
+    via: str
+    def __init__(self, router_id: _Optional[str] = ..., cluster_id: _Optional[str] = ..., az: _Optional[str] = ..., process_id: _Optional[bytes] = ..., stream: _Optional[int] = ..., level: _Optional[int] = ..., via: _Optional[str] = ...) -> None: ...
 
 class RouterFrame(_message.Message):
     __slots__ = ("hello", "operations", "catalog_version", "is_encrypting")
@@ -743,7 +745,7 @@ class ReplicaStatus(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., role: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., last_index: _Optional[int] = ..., first_index: _Optional[int] = ..., match_index: _Optional[_Mapping[str, int]] = ..., index_backlog_records: _Optional[int] = ..., index_lag_ms: _Optional[int] = ..., voters: _Optional[_Iterable[str]] = ..., learners: _Optional[_Iterable[str]] = ..., target_replicas: _Optional[_Iterable[str]] = ..., missing_since_ms: _Optional[int] = ..., history_bytes: _Optional[int] = ..., history_bytes_max: _Optional[int] = ..., stream_bytes: _Optional[_Mapping[str, int]] = ..., stream_read_ago_ms: _Optional[_Mapping[str, int]] = ..., copies: _Optional[_Iterable[_Union[CopyProgress, _Mapping]]] = ..., written_index: _Optional[int] = ..., size_bytes: _Optional[int] = ..., operations_per_s: _Optional[float] = ..., cpu_percent: _Optional[float] = ...) -> None: ...
 
 class NodeStatus(_message.Message):
-    __slots__ = ("node_id", "az", "cluster_id", "catalog_version", "replicas", "connected_peers", "uptime_s", "pid", "connected_routers", "fault_injection", "faults", "damage", "disk_full", "cluster_level", "program_level", "compiled", "layout", "settings_json", "founders_met", "encryption", "routers", "throttling", "waiting_for_space", "first_directories")
+    __slots__ = ("node_id", "az", "cluster_id", "catalog_version", "replicas", "connected_peers", "uptime_s", "pid", "connected_routers", "fault_injection", "faults", "damage", "disk_full", "cluster_level", "program_level", "compiled", "layout", "settings_json", "founders_met", "encryption", "routers", "throttling", "waiting_for_space", "first_directories", "detours")
     class WaitingForSpaceEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -758,6 +760,13 @@ class NodeStatus(_message.Message):
         key: str
         value: int
         def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    class DetoursEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     AZ_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
@@ -782,6 +791,7 @@ class NodeStatus(_message.Message):
     THROTTLING_FIELD_NUMBER: _ClassVar[int]
     WAITING_FOR_SPACE_FIELD_NUMBER: _ClassVar[int]
     FIRST_DIRECTORIES_FIELD_NUMBER: _ClassVar[int]
+    DETOURS_FIELD_NUMBER: _ClassVar[int]
     node_id: str
     az: str
     cluster_id: str
@@ -806,7 +816,8 @@ class NodeStatus(_message.Message):
     throttling: _containers.RepeatedCompositeFieldContainer[_catalog_pb2.Throttling]
     waiting_for_space: _containers.ScalarMap[str, str]
     first_directories: _containers.ScalarMap[str, int]
-    def __init__(self, node_id: _Optional[str] = ..., az: _Optional[str] = ..., cluster_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[ReplicaStatus, _Mapping]]] = ..., connected_peers: _Optional[_Iterable[str]] = ..., uptime_s: _Optional[float] = ..., pid: _Optional[int] = ..., connected_routers: _Optional[int] = ..., fault_injection: bool = ..., faults: _Optional[_Iterable[str]] = ..., damage: _Optional[str] = ..., disk_full: bool = ..., cluster_level: _Optional[int] = ..., program_level: _Optional[int] = ..., compiled: bool = ..., layout: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ..., settings_json: _Optional[bytes] = ..., founders_met: _Optional[_Iterable[str]] = ..., encryption: _Optional[_Union[NodeEncryption, _Mapping]] = ..., routers: _Optional[_Iterable[_Union[RouterVersion, _Mapping]]] = ..., throttling: _Optional[_Iterable[_Union[_catalog_pb2.Throttling, _Mapping]]] = ..., waiting_for_space: _Optional[_Mapping[str, str]] = ..., first_directories: _Optional[_Mapping[str, int]] = ...) -> None: ...
+    detours: _containers.ScalarMap[str, str]
+    def __init__(self, node_id: _Optional[str] = ..., az: _Optional[str] = ..., cluster_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[ReplicaStatus, _Mapping]]] = ..., connected_peers: _Optional[_Iterable[str]] = ..., uptime_s: _Optional[float] = ..., pid: _Optional[int] = ..., connected_routers: _Optional[int] = ..., fault_injection: bool = ..., faults: _Optional[_Iterable[str]] = ..., damage: _Optional[str] = ..., disk_full: bool = ..., cluster_level: _Optional[int] = ..., program_level: _Optional[int] = ..., compiled: bool = ..., layout: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ..., settings_json: _Optional[bytes] = ..., founders_met: _Optional[_Iterable[str]] = ..., encryption: _Optional[_Union[NodeEncryption, _Mapping]] = ..., routers: _Optional[_Iterable[_Union[RouterVersion, _Mapping]]] = ..., throttling: _Optional[_Iterable[_Union[_catalog_pb2.Throttling, _Mapping]]] = ..., waiting_for_space: _Optional[_Mapping[str, str]] = ..., first_directories: _Optional[_Mapping[str, int]] = ..., detours: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class NodeEncryption(_message.Message):
     __slots__ = ("root_key_id", "is_rewriting", "problem")
@@ -885,7 +896,7 @@ class StreamProgress(_message.Message):
     def __init__(self, stream_id: _Optional[int] = ..., partition: _Optional[int] = ..., state: _Optional[_Union[_catalog_pb2.StreamState, str]] = ...) -> None: ...
 
 class NodeReport(_message.Message):
-    __slots__ = ("node_id", "catalog_version", "routers", "dropped", "indexes", "settled", "level", "streams", "address", "holds_nothing", "wants_to_leave", "partition_bytes", "cluster_id", "free_bytes", "root_key_id", "encrypting", "purged_tables", "splits", "wanted_splits", "machine_id", "cpu_percent", "led", "disk")
+    __slots__ = ("node_id", "catalog_version", "routers", "dropped", "indexes", "settled", "level", "streams", "address", "holds_nothing", "wants_to_leave", "partition_bytes", "cluster_id", "free_bytes", "root_key_id", "encrypting", "purged_tables", "splits", "wanted_splits", "machine_id", "cpu_percent", "led", "disk", "is_relayed")
     class PartitionBytesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -916,6 +927,7 @@ class NodeReport(_message.Message):
     CPU_PERCENT_FIELD_NUMBER: _ClassVar[int]
     LED_FIELD_NUMBER: _ClassVar[int]
     DISK_FIELD_NUMBER: _ClassVar[int]
+    IS_RELAYED_FIELD_NUMBER: _ClassVar[int]
     node_id: str
     catalog_version: int
     routers: _containers.RepeatedCompositeFieldContainer[RouterVersion]
@@ -939,7 +951,8 @@ class NodeReport(_message.Message):
     cpu_percent: int
     led: _containers.RepeatedCompositeFieldContainer[LedPartition]
     disk: DiskReport
-    def __init__(self, node_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., routers: _Optional[_Iterable[_Union[RouterVersion, _Mapping]]] = ..., dropped: _Optional[_Iterable[_Union[DroppedTable, _Mapping]]] = ..., indexes: _Optional[_Iterable[_Union[IndexProgress, _Mapping]]] = ..., settled: _Optional[_Iterable[_Union[SettledReplicas, _Mapping]]] = ..., level: _Optional[int] = ..., streams: _Optional[_Iterable[_Union[StreamProgress, _Mapping]]] = ..., address: _Optional[str] = ..., holds_nothing: bool = ..., wants_to_leave: bool = ..., partition_bytes: _Optional[_Mapping[int, int]] = ..., cluster_id: _Optional[str] = ..., free_bytes: _Optional[int] = ..., root_key_id: _Optional[str] = ..., encrypting: _Optional[_Iterable[_Union[EncryptionProgress, _Mapping]]] = ..., purged_tables: _Optional[_Iterable[int]] = ..., splits: _Optional[_Iterable[_Union[_catalog_pb2.SetSplit, _Mapping]]] = ..., wanted_splits: _Optional[_Iterable[_Union[_catalog_pb2.SplitPartition, _Mapping]]] = ..., machine_id: _Optional[str] = ..., cpu_percent: _Optional[int] = ..., led: _Optional[_Iterable[_Union[LedPartition, _Mapping]]] = ..., disk: _Optional[_Union[DiskReport, _Mapping]] = ...) -> None: ...
+    is_relayed: bool
+    def __init__(self, node_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., routers: _Optional[_Iterable[_Union[RouterVersion, _Mapping]]] = ..., dropped: _Optional[_Iterable[_Union[DroppedTable, _Mapping]]] = ..., indexes: _Optional[_Iterable[_Union[IndexProgress, _Mapping]]] = ..., settled: _Optional[_Iterable[_Union[SettledReplicas, _Mapping]]] = ..., level: _Optional[int] = ..., streams: _Optional[_Iterable[_Union[StreamProgress, _Mapping]]] = ..., address: _Optional[str] = ..., holds_nothing: bool = ..., wants_to_leave: bool = ..., partition_bytes: _Optional[_Mapping[int, int]] = ..., cluster_id: _Optional[str] = ..., free_bytes: _Optional[int] = ..., root_key_id: _Optional[str] = ..., encrypting: _Optional[_Iterable[_Union[EncryptionProgress, _Mapping]]] = ..., purged_tables: _Optional[_Iterable[int]] = ..., splits: _Optional[_Iterable[_Union[_catalog_pb2.SetSplit, _Mapping]]] = ..., wanted_splits: _Optional[_Iterable[_Union[_catalog_pb2.SplitPartition, _Mapping]]] = ..., machine_id: _Optional[str] = ..., cpu_percent: _Optional[int] = ..., led: _Optional[_Iterable[_Union[LedPartition, _Mapping]]] = ..., disk: _Optional[_Union[DiskReport, _Mapping]] = ..., is_relayed: bool = ...) -> None: ...
 
 class DiskReport(_message.Message):
     __slots__ = ("node_id", "file_system", "shortage")
@@ -1180,3 +1193,25 @@ class TransactionsReply(_message.Message):
     conflicts: int
     recovered: int
     def __init__(self, node_id: _Optional[str] = ..., cluster_id: _Optional[str] = ..., led_partitions: _Optional[_Iterable[int]] = ..., open_count: _Optional[int] = ..., open: _Optional[_Iterable[_Union[OpenTransaction, _Mapping]]] = ..., ended: _Optional[_Iterable[_Union[EndedTransaction, _Mapping]]] = ..., contended: _Optional[_Iterable[_Union[ContendedItem, _Mapping]]] = ..., conflicts: _Optional[int] = ..., recovered: _Optional[int] = ...) -> None: ...
+
+class RelayHello(_message.Message):
+    __slots__ = ("sender", "cluster_id", "target", "method", "is_relayed")
+    SENDER_FIELD_NUMBER: _ClassVar[int]
+    CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
+    TARGET_FIELD_NUMBER: _ClassVar[int]
+    METHOD_FIELD_NUMBER: _ClassVar[int]
+    IS_RELAYED_FIELD_NUMBER: _ClassVar[int]
+    sender: str
+    cluster_id: str
+    target: str
+    method: str
+    is_relayed: bool
+    def __init__(self, sender: _Optional[str] = ..., cluster_id: _Optional[str] = ..., target: _Optional[str] = ..., method: _Optional[str] = ..., is_relayed: bool = ...) -> None: ...
+
+class RelayFrame(_message.Message):
+    __slots__ = ("hello", "body")
+    HELLO_FIELD_NUMBER: _ClassVar[int]
+    BODY_FIELD_NUMBER: _ClassVar[int]
+    hello: RelayHello
+    body: bytes
+    def __init__(self, hello: _Optional[_Union[RelayHello, _Mapping]] = ..., body: _Optional[bytes] = ...) -> None: ...

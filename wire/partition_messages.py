@@ -1,7 +1,7 @@
 """The messages between the leaders of two partitions, and their encoding.
 
-They travel on the same streams as Raft messages (replication.transport), addressed to the receiving group. Invariant:
-each message is self-contained, and may be lost, delayed or duplicated.
+They travel on the same streams as Raft messages (replication.transport), addressed to the receiving group, or take a
+detour (node.relay). Invariant: each message is self-contained, and may be lost, delayed, reordered or duplicated.
 """
 
 from __future__ import annotations
@@ -63,7 +63,9 @@ class PartitionMessage:
         )
 
 
-def encode_into(frame: replication_pb2.PeerFrame, group: int, message: PartitionMessage) -> None:
+def encode_into(
+    frame: replication_pb2.PeerFrame | replication_pb2.PartitionFrame, group: int, message: PartitionMessage
+) -> None:
     """Append `message` to an outgoing frame."""
     target = frame.messages.add(
         group=group,

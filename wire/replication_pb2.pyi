@@ -102,3 +102,13 @@ class PeerAck(_message.Message):
     epoch: int
     level: int
     def __init__(self, accepted: bool = ..., reason: _Optional[str] = ..., epoch: _Optional[int] = ..., level: _Optional[int] = ...) -> None: ...
+
+class PartitionFrame(_message.Message):
+    __slots__ = ("sender", "messages", "via")
+    SENDER_FIELD_NUMBER: _ClassVar[int]
+    MESSAGES_FIELD_NUMBER: _ClassVar[int]
+    VIA_FIELD_NUMBER: _ClassVar[int]
+    sender: str
+    messages: _containers.RepeatedCompositeFieldContainer[RaftMessage]
+    via: str
+    def __init__(self, sender: _Optional[str] = ..., messages: _Optional[_Iterable[_Union[RaftMessage, _Mapping]]] = ..., via: _Optional[str] = ...) -> None: ...

@@ -15,6 +15,7 @@ from runtime.listening import bind_each
 from wire import data_pb2, regions_pb2, replication_pb2
 from wire.http2.client import PipeCall, PipeChannel
 from wire.http2.server import PipeServer
+from wire.http2.unary import StreamChannel
 from wire.tls import Certificates
 
 DATA_PIPE = "/trizone.v1.Data/Pipe"
@@ -23,6 +24,10 @@ HEALTH_SERVICE = "grpc.health.v1.Health"
 # Both versions have the same messages.
 REFLECTION_SERVICES = ("grpc.reflection.v1alpha.ServerReflection", "grpc.reflection.v1.ServerReflection")
 PEER_PIPE = "/trizone.v1.Peer/Pipe"
+RELAY_ROUTER = "/trizone.v1.Relay/Router"
+RELAY_NODE = "/trizone.v1.Relay/Node"
+# Served only inside a relayed stream.
+PARTITION_MESSAGES = "/trizone.v1.Peer/PartitionMessages"
 REGION_PIPE = "/trizone.v1.Regions/Pipe"
 DAX_PIPE = "/trizone.v1.Dax/Pipe"
 DAX_STATUS = "/trizone.v1.Dax/Status"
@@ -92,7 +97,7 @@ def open_pipe_channel(address: str, certificates: Certificates | None = None) ->
 
 
 def data_pipe(
-    channel: grpc.aio.Channel | PipeChannel,
+    channel: grpc.aio.Channel | StreamChannel,
 ) -> grpc.aio.StreamStreamCall[data_pb2.RouterFrame, data_pb2.NodeFrame]:
     """Open a router's stream to a node."""
     call: Any = channel.stream_stream(

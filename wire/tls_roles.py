@@ -27,6 +27,8 @@ METHOD_ROLES: Final[Mapping[str, tuple[str, ...]]] = {
     "/trizone.v1.Control/Reports": (NODE,),
     "/trizone.v1.Control/Join": (NODE,),
     "/trizone.v1.Data/Pipe": (ROUTER,),
+    "/trizone.v1.Relay/Router": (ROUTER,),
+    "/trizone.v1.Relay/Node": (NODE,),
     "/trizone.v1.Admin/Status": (NODE, ROUTER, OPERATOR),
     "/trizone.v1.Admin/Statuses": (ROUTER, OPERATOR),
     "/trizone.v1.Admin/Transactions": (ROUTER, OPERATOR),

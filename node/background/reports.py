@@ -7,6 +7,7 @@ was down. Every node, leader or not, responds with its catalog if that is newer 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from copy import copy
 from typing import Any, Final
 
 import grpc
@@ -16,7 +17,8 @@ from node.hosting.host import NodeHost
 from topology.placement.assignment import CATALOG_PARTITION
 from topology.placement.moves import find, holders
 from wire import data_pb2, services
-from wire.http2.unary import RepeatedCall, UnaryChannel
+from wire.detours import BROKEN, DetourChannel, Detours
+from wire.http2.unary import RepeatedCall, StreamChannel, UnaryChannel
 from wire.levels import REPORT_STREAMS_LEVEL
 
 _CALL_TIMEOUT_S: Final = 0.5
@@ -25,19 +27,28 @@ _CALL_TIMEOUT_S: Final = 0.5
 Call = Callable[..., Awaitable[Any]]
 
 
+def _report_stream(channel: grpc.aio.Channel | StreamChannel) -> RepeatedCall:
+    encode, decode = data_pb2.NodeReport.SerializeToString, data_pb2.NodeReportReply.FromString
+    return RepeatedCall(channel, services.CONTROL_REPORTS, encode, decode)
+
+
 class ReportSender:
     def __init__(
         self,
         host: NodeHost,
+        detours: Detours,
         open_channel: Callable[[str], grpc.aio.Channel | UnaryChannel],
         shape_call: Callable[[str, Call], Call],
     ) -> None:
         self._host = host
+        self._detours = detours
         self._open_channel = open_channel
         self._shape_call = shape_call
         # By address.
         self._channels: dict[str, grpc.aio.Channel | UnaryChannel] = {}
         self._streams: dict[str, RepeatedCall] = {}
+        # By node id.
+        self._relayed: dict[str, RepeatedCall] = {}
         self._last_leader = ""
         self._searches = 0
 
@@ -74,12 +85,7 @@ class ReportSender:
     def _call_to(self, address: str) -> Call:
         if address not in self._channels:
             channel = self._channels[address] = self._open_channel(address)
-            self._streams[address] = RepeatedCall(
-                channel,
-                services.CONTROL_REPORTS,
-                data_pb2.NodeReport.SerializeToString,
-                data_pb2.NodeReportReply.FromString,
-            )
+            self._streams[address] = _report_stream(channel)
         if self._host.level >= REPORT_STREAMS_LEVEL:
             return self._streams[address]
         call: Call = self._channels[address].unary_unary(
@@ -90,10 +96,17 @@ class ReportSender:
         return call
 
     async def _send_to(self, node_id: str, address: str, report: data_pb2.NodeReport) -> bool:
-        call = self._shape_call(node_id, self._call_to(address))
+        call: Call
+        if node_id in self._detours.via:
+            call = self._relayed.setdefault(node_id, _report_stream(DetourChannel(self._detours, node_id)))
+            report = copy(report)
+            report.is_relayed = True
+        else:
+            call = self._shape_call(node_id, self._call_to(address))
         try:
             reply: data_pb2.NodeReportReply = await call(report, timeout=_CALL_TIMEOUT_S)
-        except grpc.aio.AioRpcError:
+        except BROKEN:
+            self._detours.suspect(node_id)
             return False
         if reply.HasField("catalog"):
             if self._host.settings.cluster_id not in ("", reply.catalog.cluster_id):

@@ -47,6 +47,7 @@ from runtime.logs import get_logger
 from topology.placement.assignment import CATALOG_PARTITION
 from topology.placement.splits import has_plans
 from wire import catalog_pb2, data_pb2, log_pb2
+from wire.detours import Detours
 from wire.http2.unary import UnaryChannel
 from wire.levels import DISK_SPACE_LEVEL, LEVEL, REPORT_STREAMS_LEVEL
 
@@ -69,6 +70,7 @@ class TableDaemon:
         host: NodeHost,
         clock: Clock,
         encryption: EncryptionUpkeep,
+        detours: Detours,
         open_channel: Callable[[str], grpc.aio.Channel | UnaryChannel] = UnaryChannel,
         shape_call: Callable[[str, Call], Call] = lambda _, call: call,
         disk: Disk = NO_DISK,
@@ -76,7 +78,8 @@ class TableDaemon:
         """`shape_call` wraps each call to another node, for fault injection."""
         self._host = host
         self._clock = clock
-        self._sender = ReportSender(host, open_channel, shape_call)
+        self._sender = ReportSender(host, detours, open_channel, shape_call)
+        self.detours = detours
         self.membership = MembershipDuties(host, disk, self.changed)
         self.split_watch = SplitWatch(host, clock, self.membership.sizes, self.changed)
         self.encryption = encryption

@@ -1,4 +1,4 @@
-"""Applies link faults to a node's peer streams, router streams and reports.
+"""Applies link faults to a node's peer streams, router streams, relayed streams and reports.
 
 node.process.wiring wraps the handlers and calls with these functions, so the wrapped code does not depend on them.
 
@@ -18,11 +18,11 @@ import grpc
 import grpc.aio
 
 from node.faults.plan import FaultPlan, LinkEnd, matches
-from replication.transport.shaped import LinkBroken, ShapedCall, ShapedPipe, feed
+from replication.transport.shaped import LinkBroken, ShapedCall, ShapedPipe, TwoWayShapedCall, feed
 from replication.transport.shaping import NO_EFFECTS, Direction
 from runtime.clock import Clock
 from runtime.logs import get_logger
-from wire import data_pb2, faults_pb2, replication_pb2, services
+from wire import faults_pb2, replication_pb2, services
 from wire.http2.client import rpc_error
 
 log = get_logger()
@@ -53,9 +53,10 @@ class FaultyLinks:
         self._pipes[pipe] = end
         return pipe
 
-    def _close(self, pipe: ShapedPipe[Any]) -> None:
-        self._pipes.pop(pipe, None)
-        pipe.close()
+    def _close(self, *pipes: ShapedPipe[Any]) -> None:
+        for pipe in pipes:
+            self._pipes.pop(pipe, None)
+            pipe.close()
 
     @contextmanager
     def _opened(self, end: LinkEnd) -> Any:
@@ -93,18 +94,29 @@ class FaultyLinks:
 
         return pipe
 
-    # ------------------------------------------------------------------ router streams
+    # ------------------------------------------------------------------ router streams and relayed streams
     def accept_routers(self, handler: services.StreamHandler) -> services.StreamHandler:
         """Wrap NodeService.pipe to shape both directions of a router's stream."""
+        return self._accept(handler, lambda first: str(first.hello.router_id), is_router=True)
 
-        async def pipe(frames: AsyncIterator[data_pb2.RouterFrame], context: Any) -> AsyncIterator[Any]:
+    def accept_relays(self, path: str, handler: services.StreamHandler) -> services.StreamHandler:
+        """Wrap a relay method to shape both directions of the hop that ends here."""
+        return self._accept(handler, lambda first: str(first.hello.sender), is_router=path == services.RELAY_ROUTER)
+
+    def dial_relay(self, peer: str, call: Any) -> ShapedCall:
+        """Wrap a relayed stream to `peer`, shaping both directions."""
+        outgoing, incoming = (self._open(LinkEnd(False, peer, way)) for way in (Direction.OUT, Direction.IN))
+        return TwoWayShapedCall(call, outgoing, incoming, lambda: self._close(outgoing, incoming))
+
+    def _accept(self, handler: services.StreamHandler, name_of: NameOf, *, is_router: bool) -> services.StreamHandler:
+        async def pipe(frames: AsyncIterator[Any], context: Any) -> AsyncIterator[Any]:
             first = await anext(aiter(frames), None)
             if first is None:
                 return
-            name = first.hello.router_id
+            name = name_of(first)
             with (
-                self._opened(LinkEnd(True, name, Direction.IN)) as incoming,
-                self._opened(LinkEnd(True, name, Direction.OUT)) as outgoing,
+                self._opened(LinkEnd(is_router, name, Direction.IN)) as incoming,
+                self._opened(LinkEnd(is_router, name, Direction.OUT)) as outgoing,
             ):
                 await incoming.put(first, first.ByteSize())
                 feeder = asyncio.ensure_future(feed(frames, incoming))

@@ -70,6 +70,9 @@ class NodeHost:
         self._links, self._loop = links, loop
         self._monotonic = clock.monotonic
         self.stop_process = stop_process
+        # Set by node.relay. `divert` returns True if it has taken a partition message, to send it around a cut link.
+        self.divert: Callable[[str, int, PartitionMessage], bool] = lambda _node_id, _group_id, _message: False
+        self.partition_message_seen: Callable[[str], None] = lambda _sender: None
         self.disk_reads = DiskReads(store.load, self._read_in_thread, loop.call_soon, clock.monotonic)
         self._range_slices = RangeSlices(
             lambda: loop.call_soon(self._read_ranges),
@@ -214,6 +217,7 @@ class NodeHost:
 
     def _partition_message_arrived(self, sender: str, group_id: int, message: PartitionMessage) -> None:
         self.quiescence.end()
+        self.partition_message_seen(sender)
         replica = self.replicas.get(group_id)
         if replica is not None:
             replica.partition_message(sender, message, self._monotonic())
@@ -223,7 +227,7 @@ class NodeHost:
         """Send a message to a replica on this or another node. It is dropped if that node is unreachable."""
         if node_id == self.settings.node_id:
             self.message_arrived(node_id, group_id, message)
-        else:
+        elif not self.divert(node_id, group_id, message):
             self._links.send(node_id, group_id, message)
 
     def _leader_of(self, group_id: int) -> str | None:

@@ -70,7 +70,7 @@ class Planner:
             return []
         return balance.next_commands(
             catalog,
-            latest.keys() & connected,
+            {node_id for node_id, report in latest.items() if node_id in connected or report.is_relayed},
             sizes,
             self._leaders_az,
             loads_of(latest.values()),

@@ -140,7 +140,7 @@ class NodeService:
             return
         session = RouterSession(self._host.session_dirty, self._host.memory)
         session.router_id = first.hello.router_id
-        session.az = first.hello.az
+        session.az, session.via = first.hello.az, first.hello.via
         session.process_id = first.hello.process_id
         session.stream = first.hello.stream
         session.level = first.hello.level
@@ -262,6 +262,9 @@ class NodeService:
         )
         for session in host.sessions:
             status.routers.add(router_id=session.router_id, catalog_version=session.catalog_version)
+        # A router's newest stream is its current one.
+        detours = {session.router_id: session.via for session in host.sessions if not session.is_outdated}
+        status.detours.update({name: via for name, via in (detours | self._tables.detours.via).items() if via})
         catalog = host.catalog
         streams = {stream.stream_id: stream for stream in catalog.streams} if catalog is not None else {}
         for group_id, partition in host.replicas.items():

@@ -46,6 +46,7 @@ from node.monitoring.store_metrics import StoreCollector
 from node.process.configuration import EXIT_UNSAFE, EXIT_USAGE, StartOptions, host_settings
 from node.process.grpc_service import NodeService, transfer_all
 from node.process.uv_loop import UvLoop
+from node.relay.wiring import NodeRelay
 from node.storage.compactor import Compactor, gauge_of
 from node.storage.damaged_store import is_damage, note_damage, rebuild_begun
 from node.storage.identity import DataMismatch, claim, identity_in
@@ -63,6 +64,7 @@ from runtime.root_key import RootKeyUnavailable
 from runtime.tasks import TaskOwner
 from topology.catalog.state_machine import bootstrap_catalog
 from wire import replication_pb2, services
+from wire.data_pb2 import RelayFrame
 from wire.http2.server import PipeServer
 from wire.http2.unary import UnaryChannel
 from wire.metrics_port import serve_metrics
@@ -154,11 +156,13 @@ class NodeProcess:
         self._clock, self._stopping = clock, asyncio.Event()
         self._tasks = TaskOwner(on_failure=self.stop)
         self._link_tasks: dict[str, asyncio.Task[None]] = {}
+        self._open_channel = functools.partial(UnaryChannel, certificates=start.certificates)
         self._readiness = self._create_readiness()
         is_connected = self.host.manager.connected_peers.__contains__
         self.leaders = LeaderDaemon(self.host, clock, catalog, is_connected, self._readiness.routers_reach)
         self.host.space.gauge = gauge_of(store, start.folder)
         self._compactor = Compactor(store, self.host.space, SystemClock.monotonic)
+        self._relay = self._create_relay()
         self.tables = self._create_table_daemon(encrypted)
         self.replicas = ReplicaDaemon(
             self.host, clock, lambda: self.tables.confirmed_at, self.tables.changed, self._readiness.routers_reach
@@ -214,10 +218,9 @@ class NodeProcess:
             raise
 
     def _create_readiness(self) -> Readiness:
-        open_channel = functools.partial(UnaryChannel, certificates=self.start.certificates)
         return Readiness(
             lambda: self.service.own_status(),
-            lambda address: describe([address], open_channel),
+            lambda address: describe([address], self._open_channel),
             self.host.directory.peers,
             self.host.directory.other_clocks,
             self._tasks,
@@ -228,10 +231,14 @@ class NodeProcess:
         disk = Disk(functools.partial(estimate, self.store), host.space.spare_bytes)
         purger = FilePurger(self.store, self.start.folder, self._compactor)
         upkeep = EncryptionUpkeep(host, encrypted, purger, asyncio.to_thread, self._tasks)
-        open_channel = functools.partial(UnaryChannel, certificates=self.start.certificates)
+        detours, open_channel = self._relay.detours, self._open_channel
         if self.faults is None:
-            return TableDaemon(host, clock, upkeep, open_channel, disk=disk)
-        return TableDaemon(host, clock, upkeep, open_channel, shape_call=self.faults.links.dial_report, disk=disk)
+            return TableDaemon(host, clock, upkeep, detours, open_channel, disk=disk)
+        return TableDaemon(host, clock, upkeep, detours, open_channel, self.faults.links.dial_report, disk=disk)
+
+    def _create_relay(self) -> NodeRelay:
+        parts = self.host, self.start.cluster_id, self._clock, self._open_channel, self._tasks
+        return NodeRelay(*parts) if self.faults is None else NodeRelay(*parts, self.faults.links.dial_relay)
 
     def _follow_directory(self) -> None:
         """Keep one link to each known node, and stop if this node was removed."""
@@ -269,12 +276,15 @@ class NodeProcess:
     def _handlers(self) -> tuple[grpc.GenericRpcHandler, ...]:
         pipe: services.StreamHandler = self.peers.pipe
         fault_handlers: list[grpc.GenericRpcHandler] = []
+        relays = self._relay.handlers(self.service.pipe, self.service.report)
         if self.faults is not None:
             pipe = self.faults.links.accept_peers(pipe)
+            relays = {path: self.faults.links.accept_relays(path, handler) for path, handler in relays.items()}
             fault_handlers = FaultService(self.faults, self.start.fault_token).handlers()
             log.warning("fault_injection_enabled", reason="anyone with the fault token can disrupt this node")
         peers = services.stream_handler(services.PEER_PIPE, replication_pb2.PeerFrame.FromString, pipe)
-        return (*self.service.handlers(), peers, *fault_handlers)
+        relayed = [services.stream_handler(path, RelayFrame.FromString, handler) for path, handler in relays.items()]
+        return (*self.service.handlers(), peers, *relayed, *fault_handlers)
 
     def _read_gauges(self) -> Families:
         return read_host(self.host, self.links, self.faults.effects() if self.faults is not None else ())
@@ -306,6 +316,7 @@ class NodeProcess:
         )
         self.host.directory.on_changed = self._follow_directory
         self._follow_directory()
+        owner.start("detours", self._relay.detours.run())
         owner.start("tables", self.tables.run())
         owner.start("leaders", self.leaders.run())
         owner.start("replicas", self.replicas.run())

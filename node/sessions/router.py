@@ -68,6 +68,8 @@ class RouterSession:
         """`memory` is the node's shared budget. If it is omitted, the session gets a budget of its own."""
         self.router_id = ""
         self.az = ""
+        # The node that relays the stream, or "" if it is direct.
+        self.via = ""
         # The router's process id, and this stream's number among its streams to this node. Empty if not sent.
         self.process_id = b""
         self.stream = 0

@@ -11,7 +11,10 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import AsyncIterator, Callable
+from contextlib import suppress
 from typing import Any, Generic
+
+import grpc.aio
 
 from replication.transport.shaping import Frame, LinkEffects, Shaper
 
@@ -142,3 +145,31 @@ class ShapedCall:
         self._pump.cancel()
         self._call.cancel()
         self._closed()
+
+
+class TwoWayShapedCall(ShapedCall):
+    """A ShapedCall whose responses pass through a shaped pipe too."""
+
+    def __init__(
+        self, call: Any, outgoing: ShapedPipe[Any], incoming: ShapedPipe[Any], closed: Callable[[], None]
+    ) -> None:
+        super().__init__(call, outgoing, closed)
+        self.code = call.code
+        self._incoming = incoming
+        self._reader = asyncio.ensure_future(self._receive())
+
+    async def _receive(self) -> None:
+        # However the call ends, the caller sees the end of the stream.
+        with suppress(Exception):
+            while (frame := await self._call.read()) is not grpc.aio.EOF:
+                await self._incoming.put(frame, frame.ByteSize())
+        self._incoming.end()
+
+    async def read(self) -> Any:
+        frame = await self._incoming.get()
+        return grpc.aio.EOF if frame is None else frame
+
+    def cancel(self) -> None:
+        self._reader.cancel()
+        self._incoming.reset()
+        super().cancel()

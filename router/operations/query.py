@@ -94,8 +94,7 @@ def _page_read(
 ) -> _QueryPending:
     pending = _QueryPending(plan.kind, access.partition, plan.entries_id)
     pending.range = keys
-    # Changes to a global index reach the partition's leader first, and its followers one commit later.
-    pending.prefers_leader = plan.entries_id != plan.table.table_id
+    pending.prefers_leader = plan.reads_global_index
     pending.expressions = plan.expressions
     pending.services = services
     pending.call = call

@@ -80,6 +80,11 @@ class RangePlan:
     def kind(self) -> int:
         return data_pb2.RANGE_STRONG if self.is_consistent else eventual_read_kind(self.table, self.index)
 
+    @property
+    def reads_global_index(self) -> bool:
+        """Such reads go to the partition's leader, because changes reach its followers only one commit later."""
+        return self.entries_id != self.table.table_id
+
     def range_read(self, part: RangeSlice, limit: int, bytes_max: int) -> data_pb2.RangeRead:
         """Build the RangeRead for one partition's slice of the key range. A `limit` of 0 means no limit."""
         local = self.index if self.index is not None and self.index.kind is IndexKind.LOCAL else None

@@ -34,6 +34,7 @@ class _SlicePending(Metered):
     def __init__(self, run: _ScanRun, read: SliceRead, plan: RangePlan, part: RangeSlice) -> None:
         super().__init__(plan.kind, part.partition, plan.entries_id)
         self.range = plan.range_read(part, read.limit, read.bytes_max)
+        self.prefers_leader = plan.reads_global_index
         self.expressions = plan.expressions
         self.run = run
         self.read = read

@@ -29,9 +29,10 @@ from runtime.tasks import TaskOwner
 from topology.settings.certificates import certificates_of
 from topology.settings.cluster import ClusterSettings
 from wire import catalog_pb2, data_pb2
+from wire.detours import Detours
 from wire.http2.unary import UnaryChannel
 from wire.levels import LEVEL
-from wire.services import OpenPipeChannel, open_pipe_channel
+from wire.services import RELAY_ROUTER, OpenPipeChannel, open_pipe_channel
 from wire.tls_roles import ROUTER
 
 log = get_logger()
@@ -81,6 +82,7 @@ class Dispatcher:
         self._removed: list[str] = []
         self._nodes = KnownNodes({node.id: node.address for node in settings.nodes})
         self._discovery = Discovery(node_sources, self._nodes, cluster_id) if node_sources is not None else None
+        self._detours = None if node_sources is None else self._create_detours(node_sources)
         self._ids = count(1)
         self._timer: asyncio.TimerHandle | None = None
         self._is_idle = False
@@ -99,10 +101,23 @@ class Dispatcher:
         )
         self.state.on_split = self._learn_split
 
+    def _create_detours(self, node_sources: NodeSources) -> Detours:
+        return Detours(
+            data_pb2.RelayHello(sender=self._hello.router_id, cluster_id=self._hello.cluster_id),
+            RELAY_ROUTER,
+            addresses=lambda: self._nodes.addresses,
+            neighbors=lambda: self.state.live_nodes,
+            level=lambda: self._copy.level,
+            open_channel=node_sources.open_channel,
+            tasks=self._tasks,
+        )
+
     # --- lifecycle -------------------------------------------------------------------------------------------------
 
     def start(self) -> None:
         self._update_links()
+        if self._detours is not None:
+            self._tasks.start("detours", self._detours.run())
         if (discovery := self._discovery) is not None:
             self._tasks.start("find-nodes", discovery.poll_nodes(lambda: self.reaches_majority, self._update_nodes))
             self._tasks.start("save-nodes", discovery.keep_saving())
@@ -179,6 +194,7 @@ class Dispatcher:
             open_channel=self._open_channel,
             cluster_level=lambda: self._copy.level,
             is_encrypting=lambda: bool(self._copy.tables.encryption.root_key_id),
+            detours=self._detours,
         )
         self._links[node_id] = link
         self._queues[node_id] = link.queue
@@ -208,6 +224,8 @@ class Dispatcher:
     def _tick(self) -> None:
         now_s = self._now_s()
         self.state.tick(now_s)
+        if self._detours is not None:
+            self._follow_detours(self._detours, now_s)
         if self._removed:
             self._end_removed_links()
         self._copy.tick(now_s)
@@ -217,6 +235,18 @@ class Dispatcher:
         self._is_idle = self.state.idle and not self._copy.is_watched
         tick_ms = limits.IDLE_TICK_MS if self._is_idle else limits.TICK_MS
         self._timer = self._loop.call_later(tick_ms / 1000, self._tick)
+
+    def _follow_detours(self, detours: Detours, now_s: float) -> None:
+        """Have the links to unresponsive nodes checked, and move each stream to the route that works."""
+        unresponsive = self.state.unresponsive_nodes(now_s)
+        for node_id in unresponsive:
+            detours.suspect(node_id)
+        for node_id, link in self._links.items():
+            # A stream that still works is not interrupted while that would leave the outcome of a write unknown.
+            if link.via != detours.via.get(node_id, "") and (
+                node_id in unresponsive or self.state.can_reconnect(node_id)
+            ):
+                link.reconnect()
 
     def _end_idleness(self) -> None:
         self._is_idle = False

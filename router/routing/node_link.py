@@ -21,6 +21,7 @@ from router.routing.batch_sender import BatchSender
 from router.routing.link_queue import LinkQueue
 from runtime.logs import get_logger
 from wire import data_pb2 as pb
+from wire.detours import DetourChannel, Detours
 from wire.http2 import direct
 from wire.http2.stream import Stream
 from wire.levels import join_refusal
@@ -77,6 +78,7 @@ class NodeLink:
         open_channel: OpenPipeChannel = open_pipe_channel,
         cluster_level: Callable[[], int] = lambda: 0,
         is_encrypting: Callable[[], bool] = lambda: False,
+        detours: Detours | None = None,
     ) -> None:
         self.node_id = node_id
         self.address = address
@@ -93,6 +95,8 @@ class NodeLink:
         self._open_channel = open_channel
         self._cluster_level = cluster_level
         self._is_encrypting = is_encrypting
+        self._detours = detours
+        self._call: _Call | None = None
         self._catalog_version = 0
         self._acknowledge = False
         self._wake = asyncio.Event()
@@ -109,6 +113,16 @@ class NodeLink:
         self._catalog_version = catalog_version
         self._acknowledge = True
         self._wake.set()
+
+    @property
+    def via(self) -> str:
+        """The node that relays the current stream or connection attempt, or "" if it is direct."""
+        return self._hello.via
+
+    def reconnect(self) -> None:
+        """End the current stream or connection attempt. The next one takes the route that is current then."""
+        if self._call is not None:
+            self._call.cancel()
 
     async def run(self) -> None:
         """Keep the stream connected until cancelled.
@@ -142,6 +156,8 @@ class NodeLink:
                 # An error during cleanup replaced the cancellation. Raise it again, or shutdown would hang.
                 raise asyncio.CancelledError
             if not wait_ms:
+                if self._detours is not None:
+                    self._detours.suspect(self.node_id)
                 ceiling = min(limits.RECONNECT_MS_MAX, limits.RECONNECT_MS_MIN << min(attempt, 6))
                 wait_ms = ceiling * (0.5 + self._rng.random() / 2)
             attempt += 1
@@ -151,9 +167,12 @@ class NodeLink:
 
     async def _connect_and_serve(self) -> None:
         """Run one connection. Returns when an established stream ends, and raises if none could be established."""
+        detours = self._detours
+        self._hello.via = detours.via.get(self.node_id, "") if detours is not None else ""
         # Use a new channel for each attempt, because a failed channel applies its own backoff.
-        async with self._open_channel(self.address) as channel:
-            call = data_pipe(channel)
+        opened = DetourChannel(detours, self.node_id) if detours and self.via else self._open_channel(self.address)
+        async with opened as channel:
+            call = self._call = data_pipe(channel)
             try:
                 async with asyncio.timeout(self._connect_s):
                     await self._handshake(call)
@@ -163,6 +182,7 @@ class NodeLink:
                 finally:
                     self._down()
             finally:
+                self._call = None
                 call.cancel()
 
     async def _handshake(self, call: _Call) -> None:

@@ -57,6 +57,16 @@ class SilentNodes:
                     late.append(pending)
         return late
 
+    def unresponsive(self, outstanding: Outstanding, now_s: float) -> list[str]:
+        """Return the nodes that have sent nothing while an operation has waited for SUSPECT_LINK_MS."""
+        latest_s = now_s - limits.SUSPECT_LINK_MS / 1000
+        return [
+            node_id
+            for node_id, operations in outstanding.items()
+            if operations
+            and max(self.last_received_s.get(node_id, 0.0), next(iter(operations.values())).placed_at_s) <= latest_s
+        ]
+
     def deposed_writes(
         self, outstanding: Outstanding, route_of: Callable[[int], Route], now_s: float
     ) -> list[tuple[str, Pending]]:

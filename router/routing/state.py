@@ -215,6 +215,13 @@ class RoutingState:
         """Return the number of operations on each connected node's stream. Safe to call from the scrape's thread."""
         return {node_id: len(operations) for node_id, operations in list(self._outstanding.items())}
 
+    def unresponsive_nodes(self, now_s: float) -> list[str]:
+        return self._silent.unresponsive(self._outstanding, now_s)
+
+    def can_reconnect(self, node_id: str) -> bool:
+        """Whether every operation on the node's stream could be retried on a new one."""
+        return all(pending.is_read or pending.is_retryable for pending in self._outstanding.get(node_id, {}).values())
+
     def leader_of(self, partition: int) -> tuple[str, int]:
         """Return the partition's presumed leader ("" if unknown) and the highest term seen."""
         route = self._routes.get(partition)

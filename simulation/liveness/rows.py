@@ -66,7 +66,9 @@ def _snapshot(view: ClusterSnapshot, group_id: int, nodes: tuple[str, ...]) -> H
 def _can_move(view: ClusterSnapshot, group_id: int, target: tuple[str, ...]) -> bool:
     """Whether a move to `target` can progress. A rebuilding replica also needs a confirmation from every member."""
     members = view.group(group_id).membership.members if any(view.rebuilding(group_id)) else ()
-    return view.is_healthy(view.relatives(group_id), (*target, *members)) and view.have_space(target)
+    nodes = (*target, *members)
+    is_healthy = view.is_healthy(view.relatives(group_id), nodes) and view.can_replicate(group_id, nodes)
+    return is_healthy and view.have_space(target)
 
 
 def _moves(view: ClusterSnapshot) -> Samples:
@@ -91,8 +93,8 @@ def _splits(view: ClusterSnapshot) -> Samples:
 def _rebuilds(view: ClusterSnapshot) -> Samples:
     for group_id in view.leaders:
         for node_id in (process.node_id for process in view.rebuilding(group_id)):
-            if node_id in (members := view.group(group_id).membership.members):
-                is_healthy = view.is_healthy(view.relatives(group_id), members) and view.have_space([node_id])
+            if node_id in view.group(group_id).membership.members:
+                is_healthy = _can_move(view, group_id, (node_id,))
                 snapshot = _snapshot(view, group_id, (node_id,))
                 yield Sample(f"group {group_id} on {node_id}", _catch_up(view, group_id), is_healthy, snapshot)
 
@@ -121,12 +123,13 @@ def _heals(view: ClusterSnapshot) -> Samples:
         for one in (one for one in view.partitions if old in one.replicas and not one.target_replicas):
             zones = {nodes[node_id].az for node_id in one.replicas if node_id != old}
             successors = [node.id for node in nodes.values() if is_serving(node) and node.az not in zones]
-            is_healthy = any(view.is_healthy([one.id], [new]) and view.have_space([new]) for new in successors)
+            others = [node_id for node_id in one.replicas if node_id != old and node_id in view.running]
+            is_healthy = any(view.is_healthy([one.id], [new, *others]) and view.have_space([new]) for new in successors)
             moving = [other for other in view.catalog.partitions if other.target_replicas]
             measure = tuple(
                 (*other.target_replicas, other.is_move_stalled, _catch_up(view, other.id)) for other in moving
             )
-            yield Sample(f"partition {one.id} on {old}", measure, is_healthy and view.can_plan_move(one))
+            yield Sample(f"partition {one.id} on {old}", measure, is_healthy)
 
 
 # ------------------------------------------------------------------ tables

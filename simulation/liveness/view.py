@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from functools import cached_property
-from itertools import permutations
+from itertools import combinations, product
 from typing import TYPE_CHECKING
 
 import orjson
@@ -66,16 +66,16 @@ class ClusterSnapshot:
 
     # ------------------------------------------------------------------ health
     def is_healthy(self, groups: Iterable[int] = (), nodes: Iterable[str] = ()) -> bool:
-        """Whether `groups` and the catalog can commit, and their leaders and `nodes` are up and connected."""
+        """Whether `groups` and the catalog can commit, and their leaders and `nodes` are up and reach each other."""
         groups = (CATALOG_PARTITION, *groups)
         if not all(one in self.leaders and self._has_majority(one) for one in groups):
             return False
-        return self._can_cooperate({*nodes, *(self.leaders[one].node_id for one in groups)})
+        needed = {*nodes, *(self.leaders[one].node_id for one in groups)}
+        return needed <= self._stable_nodes and all(self._reaches(*pair) for pair in combinations(needed, 2))
 
-    def can_plan_move(self, partition: pb.Partition) -> bool:
-        """Whether the catalog's leader reaches a majority of the partition's replicas (docs/decisions/0036)."""
-        reached = sum(self.is_healthy(nodes=[node_id]) for node_id in partition.replicas)
-        return 2 * reached > len(partition.replicas)
+    def can_replicate(self, group_id: int, nodes: Iterable[str]) -> bool:
+        """Whether a group's leader has a working link of its own to each of `nodes`, as Raft's messages need."""
+        return all(self._is_linked(self.leaders[group_id].node_id, node_id) for node_id in nodes)
 
     def have_space(self, nodes: Iterable[str]) -> bool:
         processes = (self.running[one] for one in nodes if one in self.running)
@@ -100,9 +100,8 @@ class ClusterSnapshot:
     def has_routers(self) -> bool:
         """Whether every router is running and can reach every partition."""
         routers, leaders = self.cluster.routers, {leader.node_id for leader in self.leaders.values()}
-        pairs = [pair for router in routers for node in leaders for pair in ((router, node), (node, router))]
         are_running = all(one.process is not None and not one.process.is_paused for one in routers.values())
-        return self.can_serve and are_running and not any(self.cluster.pipes.is_cut(*pair) for pair in pairs)
+        return self.can_serve and are_running and all(self._reaches(*pair) for pair in product(routers, leaders))
 
     def rebuilding(self, group_id: int) -> Iterator[Process]:
         for process in self.running.values():
@@ -112,11 +111,16 @@ class ClusterSnapshot:
     def _has_majority(self, group_id: int) -> bool:
         leader, voters = self.leaders[group_id].node_id, self.group(group_id).membership.voters
         intact = set(voters) - {process.node_id for process in self.rebuilding(group_id)}
-        return 2 * sum(self._can_cooperate({leader, voter}) for voter in intact) > len(voters)
+        return 2 * sum(self._is_linked(leader, voter) for voter in intact & self._stable_nodes) > len(voters)
 
-    def _can_cooperate(self, nodes: set[str]) -> bool:
-        is_disturbed = self.cluster.network.is_disturbed
-        return nodes <= self._stable_nodes and not any(is_disturbed(*pair) for pair in permutations(nodes, 2))
+    def _reaches(self, one: str, other: str) -> bool:
+        """Whether two processes are linked directly or through one node. Otherwise see the known limit "No detour"."""
+        detours = (self._is_linked(one, via) and self._is_linked(via, other) for via in self._stable_nodes)
+        return self._is_linked(one, other) or any(detours)
+
+    def _is_linked(self, one: str, other: str) -> bool:
+        pipes, network = self.cluster.pipes, self.cluster.network
+        return not any(pipes.is_cut(*pair) or network.is_disturbed(*pair) for pair in ((one, other), (other, one)))
 
     @cached_property
     def _stable_nodes(self) -> set[str]:

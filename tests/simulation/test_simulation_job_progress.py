@@ -26,6 +26,9 @@ _FOLLOWER = "keeps a copy of settings up to date, and has no backlog"
 NOT_JOBS = {
     **dict.fromkeys(("{}-call", "name", "request", "draw-units", "journal:{}"), _REQUEST),
     **dict.fromkeys(("link:{}", "region:{}", "find-nodes", "cache-cluster"), _CONNECTION),
+    **dict.fromkeys(
+        ("detours", "detour:{}", "relay:{}"), "carries traffic around a cut link, for jobs that have a row"
+    ),
     **dict.fromkeys(("access-files", "key-labels", "parameters", "save-nodes"), _FOLLOWER),
     **dict.fromkeys(("capacity-save", "capacity-prune"), "a timer of metrics"),
     **dict.fromkeys(("split-watch", "split-hot-ranges"), "measures partitions; the splits that it requests have a row"),

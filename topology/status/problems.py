@@ -150,6 +150,13 @@ def space_problems(nodes: Iterable[data_pb2.NodeStatus]) -> Iterator[Problem]:
             yield Problem("space", f"{job} on node {node.node_id} is waiting for disk space", shortage)
 
 
+def link_problems(nodes: Iterable[data_pb2.NodeStatus]) -> Iterator[Problem]:
+    """Yield each cut link whose traffic takes a detour, once even if both of its ends report it."""
+    links = {tuple(sorted((node.node_id, other))): via for node in nodes for other, via in node.detours.items()}
+    for (one, other), via in sorted(links.items()):
+        yield Problem("detour", f"the link between {one} and {other} is down", f"requests pass through {via}")
+
+
 def node_key_problems(nodes: Iterable[data_pb2.NodeStatus]) -> Iterator[Problem]:
     """Yield a problem for each node that cannot finish encrypting a table or rotating the root key."""
     for node in nodes:

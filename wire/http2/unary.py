@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 import grpc
 import grpc.aio
@@ -23,6 +23,14 @@ from wire.tls_roles import NODE
 # A connection attempt outlives the call that started it. Without a limit, the kernel's retries would keep backing off.
 CONNECT_S_MAX: Final = 2.0
 _RECONNECT_PAUSE_S: Final = 0.05
+
+
+class StreamChannel(Protocol):
+    """The part of grpc.aio's channel that starts bidirectional calls."""
+
+    def stream_stream(
+        self, path: str, *, request_serializer: Callable[[Any], bytes], response_deserializer: Callable[[bytes], Any]
+    ) -> Callable[[], Any]: ...
 
 
 class UnaryChannel:
@@ -91,7 +99,7 @@ class RepeatedCall:
 
     def __init__(
         self,
-        channel: grpc.aio.Channel | UnaryChannel,
+        channel: grpc.aio.Channel | StreamChannel,
         path: str,
         encode: Callable[[Any], bytes],
         decode: Callable[[bytes], Any],

@@ -1,0 +1,1 @@
+"""Carries traffic around a cut link: the relay for other processes, and the detours of partition messages."""

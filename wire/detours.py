@@ -1,0 +1,189 @@
+"""Finds a way around a cut link, and opens streams along it. Routers and nodes use it (docs/decisions/0045).
+
+A detour leads through one other node, which relays the stream (node.relay.service). The two ends speak the same
+protocol as on a direct stream. Invariant: nothing is sent until a caller suspects a link, and a detour ends as soon as
+the direct link responds again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from typing import Any, Final
+
+import grpc.aio
+from h2.exceptions import ProtocolError
+
+from runtime.logs import get_logger
+from runtime.tasks import TaskOwner
+from wire.data_pb2 import RelayFrame, RelayHello
+from wire.http2.unary import UnaryChannel
+from wire.levels import RELAY_LEVEL
+
+log = get_logger()
+
+# A link whose round trip takes longer than this counts as cut.
+PROBE_S: Final = 0.5
+# The pause between two checks of one link.
+RECHECK_S: Final = 0.5
+# The exceptions with which the network or a node can end a relayed stream.
+BROKEN: Final = (grpc.aio.AioRpcError, ProtocolError, OSError)
+
+
+class Detours:
+    """The detours of one process."""
+
+    def __init__(
+        self,
+        hello: RelayHello,
+        method: str,
+        addresses: Callable[[], Mapping[str, str]],
+        neighbors: Callable[[], Iterable[str]],
+        level: Callable[[], int],
+        open_channel: Callable[[str], grpc.aio.Channel | UnaryChannel],
+        tasks: TaskOwner,
+        shape: Callable[[str, Any], Any] = lambda _node_id, call: call,
+    ) -> None:
+        """`hello` identifies this process, and `method` is the relay method that it may call.
+
+        `neighbors` returns the nodes to which it has a direct stream. `shape` wraps each stream, for fault injection.
+        """
+        self._hello = hello
+        self._method = method
+        self._addresses = addresses
+        self._neighbors = neighbors
+        self._level = level
+        self._open_channel = open_channel
+        self._tasks = tasks
+        self._shape = shape
+        # For each node that is reached by a detour, the node that relays.
+        self.via: dict[str, str] = {}
+        self._checked: set[str] = set()
+        self._attempts: dict[str, int] = {}
+        # By address.
+        self._channels: dict[str, grpc.aio.Channel | UnaryChannel] = {}
+        self._is_closed = False
+
+    async def run(self) -> None:
+        """Close the connections when cancelled."""
+        try:
+            await asyncio.Event().wait()
+        finally:
+            self._is_closed = True
+            for channel in list(self._channels.values()):
+                await channel.close()
+
+    def suspect(self, target: str) -> None:
+        """Check the link to a node that has failed to respond, unless it is already being checked."""
+        if target not in self._checked and not self._is_closed and self._level() >= RELAY_LEVEL:
+            self._checked.add(target)
+            self._tasks.start(f"detour:{target}", self._follow(target))
+
+    def adopt(self, target: str, via: str) -> None:
+        """Use the detour by which `target` has just reached this node, so that responses are not lost."""
+        if target not in self._checked:
+            self.suspect(target)
+            if target in self._checked:
+                self._set(target, via)
+
+    async def _follow(self, target: str) -> None:
+        while True:
+            self._set(target, await self._choose(target) if target in self._addresses() else "")
+            await asyncio.sleep(RECHECK_S)
+            if target not in self.via:
+                break
+        self._checked.remove(target)
+        for address in [address for address in self._channels if address not in self._addresses().values()]:
+            if (channel := self._channels.pop(address, None)) is not None:
+                await channel.close()
+
+    def _set(self, target: str, via: str) -> None:
+        if via != self.via.pop(target, ""):
+            log.warning("detour_started" if via else "detour_ended", node=target, via=via)
+        if via:
+            self.via[target] = via
+
+    async def _choose(self, target: str) -> str:
+        """Return the node through which to reach `target`, or "" for the direct link.
+
+        The direct link is probed last. Otherwise a node that was only paused or restarting would get a detour.
+        """
+        via = self.via.get(target, "")
+        if not via or not await self._probe(target, via):
+            others = [node_id for node_id in self._neighbors() if node_id not in (target, via, *self.via)]
+            attempt = self._attempts[target] = self._attempts.get(target, -1) + 1
+            if others and await self._probe(target, other := others[attempt % len(others)]):
+                via = other
+        return via if via and not await self._probe(target, target) else ""
+
+    async def _probe(self, target: str, first_hop: str) -> bool:
+        with suppress(*BROKEN):
+            call = self.dial(first_hop)
+            try:
+                async with asyncio.timeout(PROBE_S):
+                    await call.write(RelayFrame(hello=self.hello_to(target, "")))
+                    return isinstance(await call.read(), RelayFrame)
+            finally:
+                call.cancel()
+        return False
+
+    def hello_to(self, target: str, method: str) -> RelayHello:
+        return RelayHello(sender=self._hello.sender, cluster_id=self._hello.cluster_id, target=target, method=method)
+
+    def dial(self, node_id: str) -> Any:
+        """Open a stream of RelayFrames to a node. Raises ConnectionError if its address is unknown."""
+        if self._is_closed or (address := self._addresses().get(node_id)) is None:
+            raise ConnectionError(f"there is no link to node {node_id}")
+        if address not in self._channels:
+            self._channels[address] = self._open_channel(address)
+        start: Any = self._channels[address].stream_stream(
+            self._method, request_serializer=RelayFrame.SerializeToString, response_deserializer=RelayFrame.FromString
+        )
+        return self._shape(node_id, start())
+
+
+class DetourChannel:
+    """A channel to one node, with the interface of grpc.aio's. Each new stream takes the detour that is current."""
+
+    def __init__(self, detours: Detours, target: str) -> None:
+        self._detours = detours
+        self._target = target
+
+    async def __aenter__(self) -> DetourChannel:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        """The connections belong to Detours."""
+
+    def stream_stream(
+        self, path: str, *, request_serializer: Callable[[Any], bytes], response_deserializer: Callable[[bytes], Any]
+    ) -> Callable[[], Any]:
+        detours, target = self._detours, self._target
+        return lambda: _RelayedCall(
+            detours.dial(detours.via.get(target, target)),
+            detours.hello_to(target, path),
+            request_serializer,
+            response_deserializer,
+        )
+
+
+class _RelayedCall:
+    """Wraps the messages of a call in RelayFrames."""
+
+    def __init__(
+        self, call: Any, hello: RelayHello, encode: Callable[[Any], bytes], decode: Callable[[bytes], Any]
+    ) -> None:
+        self._call = call
+        self._hello: RelayHello | None = hello
+        self._encode = encode
+        self._decode = decode
+        self.code, self.cancel = call.code, call.cancel
+
+    async def write(self, message: Any) -> None:
+        hello, self._hello = self._hello, None
+        await self._call.write(RelayFrame(hello=hello, body=self._encode(message)))
+
+    async def read(self) -> Any:
+        frame = await self._call.read()
+        return self._decode(frame.body) if isinstance(frame, RelayFrame) else frame
