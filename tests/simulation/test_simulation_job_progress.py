@@ -51,7 +51,8 @@ def task_names(source: str) -> Iterator[str]:
 
 
 def test_every_task_and_kind_of_job_has_a_row_or_a_reason() -> None:
-    paths = [path for package in ("node", "router", "server", "services") for path in (ROOT / package).rglob("*.py")]
+    packages = ("node", "router", "server", "services", "wire")
+    paths = [path for package in packages for path in (ROOT / package).rglob("*.py")]
     sources = [source for path in paths if ".start(" in (source := path.read_text())]
     started = {name for source in sources for name in task_names(source)}
     knobs = draw_knobs(random.Random(1))
