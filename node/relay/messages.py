@@ -6,6 +6,7 @@ may be lost at any point, because its sender retries.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final
@@ -32,6 +33,8 @@ class MessageRelay:
         self._detours = detours
         self._monotonic = monotonic
         self._tasks = tasks
+        # Tasks are started through this, because a simulated node's turns run outside of its event loop.
+        self._call_soon = asyncio.get_running_loop().call_soon
         # By node, the time of the first request since it last sent a partition message.
         self._waiting_since: dict[str, float] = {}
         # The unsent messages and their size, for each node to which a task is sending.
@@ -47,10 +50,10 @@ class MessageRelay:
             if message.kind in _REQUESTS:
                 now = self._monotonic()
                 if now - self._waiting_since.setdefault(target, now) > PROBE_S:
-                    self._detours.suspect(target)
+                    self._call_soon(self._detours.suspect, target)
             return False
         if target not in self._queued:
-            self._tasks.start(f"relay:{target}", self._send(target))
+            self._call_soon(lambda: self._tasks.start(f"relay:{target}", self._send(target)))
         frame, size = self._queued.get(target) or (PartitionFrame(), 0)
         if size < QUEUED_BYTES_MAX:
             partition_messages.encode_into(frame, group_id, message)

@@ -1,0 +1,131 @@
+"""Requests and background jobs continue while a link stays cut, because they take a detour through another node."""
+
+import math
+
+import pytest
+from scripted_cluster import ScriptedCluster
+
+from node.monitoring.transaction_report import open_votes
+from simulation.client import _key_and_partition
+from simulation.workloads.base import key_schema, table_shape
+from topology.placement.nodes import held_by
+from topology.settings.cluster import MembershipSettings
+
+pytestmark = [pytest.mark.simulation, pytest.mark.fast]
+
+INDEX = {"IndexName": "by-v", "KeySchema": key_schema(("v",)), "Projection": {"ProjectionType": "ALL"}}
+INDEXED = table_shape(("k",)) | {
+    "AttributeDefinitions": table_shape(("k", "v"))["AttributeDefinitions"],
+    "GlobalSecondaryIndexes": [INDEX],
+}
+REPLACE_AFTER_S = 4
+
+
+@pytest.fixture
+def start():
+    clusters = []
+
+    def start(machines=3):
+        membership = MembershipSettings(replace_after_ms=1000 * REPLACE_AFTER_S)
+        cluster = ScriptedCluster(machines=machines, partitions=3, membership=membership)
+        clusters.append(cluster)
+        cluster.start()
+        cluster.settle()
+        cluster.request("CreateTable", TableName="Notes", **INDEXED)
+        cluster.settle()
+        return cluster
+
+    yield start
+    for cluster in clusters:
+        cluster.end()
+
+
+def key_in(cluster, partition):
+    keys = ({"k": {"S": f"k{number}"}} for number in range(100))
+    return next(key for key in keys if _key_and_partition({"Key": key}, cluster.clients._ring)[1] == partition)
+
+
+def detours_of(cluster, router_id):
+    links = cluster.routers[router_id].process.core.dispatcher._links
+    return {node_id: link.via for node_id, link in links.items() if link.via}
+
+
+def test_indexes_and_table_changes_continue_while_replication_stays_cut(start):
+    cluster = start()
+    assert cluster.leaders() == {0: "n1", 1: "n1", 2: "n2", 3: "n3"}
+    cut_off = cluster.machines["n2"].process.host.group(1)
+    last_index = cut_off.journal.last_index
+    cluster.cut("n1", "n2")
+    for number in range(60):
+        cluster.request("PutItem", TableName="Notes", Item={"k": {"S": f"k{number}"}, "v": {"S": f"v{number}"}})
+    cluster.poll_until(lambda: cluster.request("Scan", TableName="Notes", IndexName="by-v")["Count"] == 60)
+    cluster.request("CreateTable", TableName="Later", **INDEXED)
+    cluster.poll_until(lambda: cluster.request("DescribeTable", TableName="Later")["Table"]["TableStatus"] == "ACTIVE")
+    cluster.request("DeleteTable", TableName="Notes")
+    cluster.poll_until(lambda: cluster.request("ListTables")["TableNames"] == ["Later"])
+    cluster.run_for(2 * REPLACE_AFTER_S)
+    assert not any(node.lost for node in cluster.newest_catalog().nodes)
+    assert cut_off.journal.last_index == last_index
+
+
+def test_an_abandoned_transaction_releases_its_items_while_its_leaders_are_cut_apart(start):
+    cluster = start()
+    items = [key_in(cluster, partition) for partition in (2, 3)]
+    cluster.cut(cluster.leaders()[2], cluster.leaders()[3])
+
+    def locked():
+        return sum(len(list(open_votes(process.host))) for process in cluster.context.processes())
+
+    transaction = {"TransactItems": [{"Put": {"TableName": "Notes", "Item": item}} for item in items]}
+    cluster.spawn(cluster.clients.send("r1", "TransactWriteItems", transaction, 5.0))
+    cluster.run_until(lambda: locked() == 2)
+    cluster.routers["r1"].crash()
+    cluster.poll_until(lambda: locked() == 0)
+    for item in items:
+        assert cluster.request("GetItem", TableName="Notes", Key=item, ConsistentRead=True)["Item"] == item
+
+
+@pytest.mark.parametrize("pair", [("r2", "n1"), ("n1", "r2")], ids=["requests lost", "responses lost"])
+def test_every_write_takes_effect_once_while_a_router_takes_a_detour_and_returns(start, pair):
+    cluster = start()
+    key, sums = key_in(cluster, 1), []
+
+    def increment():
+        members = {"UpdateExpression": "ADD n :one", "ExpressionAttributeValues": {":one": {"N": "1"}}}
+        response = cluster.request("UpdateItem", TableName="Notes", Key=key, ReturnValues="UPDATED_NEW", **members)
+        sums.append(int(response["Attributes"]["n"]["N"]))
+        return detours_of(cluster, "r2")
+
+    cluster.pipes.cut(*pair, math.inf)
+    assert list(increment()) == ["n1"]
+    cluster.pipes.heal_all()
+    cluster.poll_until(lambda: not increment())
+    assert sums == list(range(1, len(sums) + 1))
+    assert cluster.leaders()[1] == "n1"
+
+
+def test_a_router_finds_another_detour_when_the_relaying_node_dies(start):
+    cluster = start(machines=5)
+    leader, key = cluster.leaders()[1], key_in(cluster, 1)
+    cluster.pipes.cut("r2", leader, math.inf)
+    cluster.request("PutItem", TableName="Notes", Item=key)
+    relay = detours_of(cluster, "r2")[leader]
+    cluster.machines[relay].retire()
+    cluster.request("PutItem", TableName="Notes", Item=key)
+    assert detours_of(cluster, "r2")[leader] != relay
+
+
+def test_a_node_that_was_only_paused_gets_no_detour(start):
+    cluster = start()
+    cluster.machines["n1"].process.pause(0.45)
+    cluster.spawn(cluster.clients.send("r2", "PutItem", {"TableName": "Notes", "Item": key_in(cluster, 1)}, 5.0))
+    cluster.world.run_until(cluster.world.now + 2.0, lambda: bool(detours_of(cluster, "r2")))
+    assert detours_of(cluster, "r2") == {}
+
+
+def test_a_lost_replica_is_repaired_while_another_is_cut_off_from_the_catalogs_leader(start):
+    cluster = start(machines=5)
+    assert (cluster.leaders()[0], cluster.leaders()[1], cluster.placement[1]) == ("n1", "n3", ("n4", "n5", "n3"))
+    cluster.machines["n4"].retire()
+    cluster.cut("n1", "n5")
+    cluster.poll_until(lambda: 1 not in held_by(cluster.newest_catalog(), "n4"))
