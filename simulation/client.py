@@ -140,6 +140,8 @@ class Clients(Incarnation):
     ) -> ClientResponse:
         """Send one request and wait for its response or its timeout."""
         self.asked += 1
+        if self.routers[router_id].is_faulty:
+            router_id = next(name for name, router in self.routers.items() if not router.is_faulty)
         if action == "CreateTable":
             request = request | self.table_options
         if self._sdk is not None and may_use_sdk and action in NAMED_WRITES:
@@ -150,7 +152,7 @@ class Clients(Incarnation):
         self.refused += response.outcome is RequestOutcome.REFUSED
         self.unknown += response.outcome is RequestOutcome.UNKNOWN
         text = response.code or response.outcome.value
-        if (
+        if not self.routers[router_id].is_faulty and (
             response.outcome is RequestOutcome.UNKNOWN
             or text == "ServiceUnavailable"
             or response.body.get("UnprocessedItems")

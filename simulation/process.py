@@ -280,6 +280,8 @@ class Machine:
         self.process: Process | None = None
         self.has_power = True
         self.is_kept_down = False
+        # Set by a fault that is never healed. The replicas here may then stay behind, so workloads do not inspect them.
+        self.is_faulty = False
         self.next_sync_fails = False
         # The duration of work that a real node does in a thread.
         self.compute_s = 0.02
@@ -288,6 +290,7 @@ class Machine:
         self.are_reads_hung = False
         self.hung_reads: list[Callable[[], None]] = []
         self.slow_syncs_until = 0.0
+        self.slow_sync_s = SLOW_SYNC_S
         self.crashes = 0
         self.on_start: list[Callable[[Process], None]] = []
         self.on_crash: list[Callable[[Process], None]] = []
@@ -417,7 +420,7 @@ class Machine:
     def sync_seconds(self, randomness: random.Random) -> float:
         """Sample the duration of a sync that starts now."""
         if self.world.now < self.slow_syncs_until or randomness.random() < self.knobs.slow_sync_probability:
-            return randomness.uniform(*SLOW_SYNC_S)
+            return randomness.uniform(*self.slow_sync_s)
         return self.knobs.sync_s * randomness.uniform(0.3, 1.7)
 
 

@@ -226,6 +226,8 @@ class RouterMachine:
         self.saved_nodes = Catalog()
         self.seeds: Sequence[str] = ()
         self.has_power = True
+        # Set by a fault that is never healed. Clients then use the other router, as they would behind a load balancer.
+        self.is_faulty = False
         self.crashes = 0
         self.on_crash: Callable[[], None] = lambda: None
         timeouts = settings.timeouts

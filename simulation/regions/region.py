@@ -55,9 +55,11 @@ class _RegionWorld(World):
 class Region:
     """The region named by `knobs.regions.own`. The name is empty for a standalone cluster."""
 
-    def __init__(self, world: World, knobs: Knobs, clock_offset_ms: int, splits: bool | None = None) -> None:
+    def __init__(
+        self, world: World, knobs: Knobs, clock_offset_ms: int, splits: bool | None = None, has_operators: bool = True
+    ) -> None:
         self.name = knobs.regions.own
-        knobs = with_operators(knobs, world.seed, splits)
+        knobs = with_operators(knobs, world.seed, splits) if has_operators else knobs
         self.cluster = cluster = Cluster(_RegionWorld(world, self.name) if self.name else world, knobs)
         self.faults = Faults(cluster)
         self.workers = Workers(cluster, WORKER_FAULTS, _WORKER_FAULT_INTERVAL_S)

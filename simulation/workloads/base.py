@@ -52,7 +52,7 @@ class WorkloadContext:
     objects: MemoryObjectStore
 
     def processes(self) -> list[Process]:
-        return [machine.process for machine in self.machines.values() if machine.process is not None]
+        return [one.process for one in self.machines.values() if one.process is not None and not one.is_faulty]
 
 
 class Workload:

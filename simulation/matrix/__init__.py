@@ -1,0 +1,1 @@
+"""Every single fault against every activity (`make matrix`). See docs/internals/simulation.md."""
