@@ -10,6 +10,8 @@ MIXED = "mixed"
 # Core runs cost a tenth of the others, so they get a share of the time instead of a place in the rotation.
 CORE = "core"
 ALL = "all"
+# Not seeds, but the numbered runs of simulation.matrix.
+MATRIX = "matrix"
 # The share of the time that each part of an `--all` batch gets. Some rare situations occur only in mixed runs.
 SHARES_OF_ALL = {CORE: 0.7, MIXED: 0.3}
 SHARES_OF_SOAK = {CORE: 0.5, MIXED: 0.5}

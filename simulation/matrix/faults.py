@@ -59,7 +59,7 @@ def _hang_syncs(cluster: Cluster, victim: Victim) -> None:
 
 
 def _hang_reads(cluster: Cluster, victim: Victim) -> None:
-    cluster.machines[victim[0]].disk_read_s = (1e9, 1e9)
+    cluster.machines[victim[0]].hang_reads()
 
 
 def _each(names: Sequence[str]) -> list[Victim]:

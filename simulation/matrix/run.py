@@ -9,6 +9,7 @@ from __future__ import annotations
 import random
 from collections.abc import Hashable
 from contextlib import closing
+from dataclasses import replace
 from functools import cache
 from itertools import count
 from typing import NamedTuple
@@ -221,3 +222,9 @@ def run_case(case: Case, trace: Trace | None = None) -> SeedOutcome:
     return SeedOutcome(
         seed=case.seed, violation=violation, virtual_s=run.world.now, counts=counts, situations=run.situations
     )
+
+
+def run_number(number: int) -> SeedOutcome:
+    """Run a case for simulation.pool, which identifies it by one number: the cases of all seeds are counted in turn."""
+    seed, index = divmod(number, len(cases(0)))
+    return replace(run_case(cases(seed)[index]), seed=number)
