@@ -294,7 +294,7 @@ class ClusterEncryption(_message.Message):
     def __init__(self, root_key_id: _Optional[str] = ..., encrypts_all: bool = ..., secret: _Optional[bytes] = ..., request: _Optional[_Union[RequestEncryption, _Mapping]] = ..., nodes_without_key: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Table(_message.Message):
-    __slots__ = ("table_id", "name", "region", "state", "partition_key", "sort_key", "created_at_ms", "uuid", "settings_json", "indexes", "revision", "has_unsettled_stream", "recordings", "load_job_json", "was_loaded", "global_table", "encryption", "hash_key", "key", "key_problem", "has_plaintext_archive")
+    __slots__ = ("table_id", "name", "region", "state", "partition_key", "sort_key", "created_at_ms", "uuid", "settings_json", "indexes", "revision", "has_unsettled_stream", "recordings", "load_job_json", "was_loaded", "global_table", "encryption", "hash_key", "key", "key_problem", "has_plaintext_archive", "change_ids")
     TABLE_ID_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     REGION_FIELD_NUMBER: _ClassVar[int]
@@ -316,6 +316,7 @@ class Table(_message.Message):
     KEY_FIELD_NUMBER: _ClassVar[int]
     KEY_PROBLEM_FIELD_NUMBER: _ClassVar[int]
     HAS_PLAINTEXT_ARCHIVE_FIELD_NUMBER: _ClassVar[int]
+    CHANGE_IDS_FIELD_NUMBER: _ClassVar[int]
     table_id: int
     name: str
     region: str
@@ -337,7 +338,8 @@ class Table(_message.Message):
     key: TableKey
     key_problem: KeyProblem
     has_plaintext_archive: bool
-    def __init__(self, table_id: _Optional[int] = ..., name: _Optional[str] = ..., region: _Optional[str] = ..., state: _Optional[_Union[TableState, str]] = ..., partition_key: _Optional[_Union[KeyAttribute, _Mapping]] = ..., sort_key: _Optional[_Union[KeyAttribute, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., uuid: _Optional[str] = ..., settings_json: _Optional[bytes] = ..., indexes: _Optional[_Iterable[_Union[Index, _Mapping]]] = ..., revision: _Optional[int] = ..., has_unsettled_stream: bool = ..., recordings: _Optional[_Iterable[str]] = ..., load_job_json: _Optional[bytes] = ..., was_loaded: bool = ..., global_table: _Optional[_Union[GlobalTable, _Mapping]] = ..., encryption: _Optional[_Union[EncryptionState, str]] = ..., hash_key: _Optional[bytes] = ..., key: _Optional[_Union[TableKey, _Mapping]] = ..., key_problem: _Optional[_Union[KeyProblem, _Mapping]] = ..., has_plaintext_archive: bool = ...) -> None: ...
+    change_ids: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, table_id: _Optional[int] = ..., name: _Optional[str] = ..., region: _Optional[str] = ..., state: _Optional[_Union[TableState, str]] = ..., partition_key: _Optional[_Union[KeyAttribute, _Mapping]] = ..., sort_key: _Optional[_Union[KeyAttribute, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., uuid: _Optional[str] = ..., settings_json: _Optional[bytes] = ..., indexes: _Optional[_Iterable[_Union[Index, _Mapping]]] = ..., revision: _Optional[int] = ..., has_unsettled_stream: bool = ..., recordings: _Optional[_Iterable[str]] = ..., load_job_json: _Optional[bytes] = ..., was_loaded: bool = ..., global_table: _Optional[_Union[GlobalTable, _Mapping]] = ..., encryption: _Optional[_Union[EncryptionState, str]] = ..., hash_key: _Optional[bytes] = ..., key: _Optional[_Union[TableKey, _Mapping]] = ..., key_problem: _Optional[_Union[KeyProblem, _Mapping]] = ..., has_plaintext_archive: bool = ..., change_ids: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class Member(_message.Message):
     __slots__ = ("id", "region", "state", "source_id", "is_witness", "is_copied", "keeps_table", "remover_id", "failure", "table_uuid", "protects_source_until_ms", "lost_by")
@@ -650,7 +652,7 @@ class IndexSettings(_message.Message):
     def __init__(self, index_id: _Optional[int] = ..., settings_json: _Optional[bytes] = ...) -> None: ...
 
 class ChangeTable(_message.Message):
-    __slots__ = ("table_id", "if_revision", "settings_json", "add_indexes", "delete_indexes", "index_settings", "enable_streams", "disable_streams", "global_table", "key", "is_encrypted")
+    __slots__ = ("table_id", "if_revision", "settings_json", "add_indexes", "delete_indexes", "index_settings", "enable_streams", "disable_streams", "global_table", "key", "is_encrypted", "change_id")
     TABLE_ID_FIELD_NUMBER: _ClassVar[int]
     IF_REVISION_FIELD_NUMBER: _ClassVar[int]
     SETTINGS_JSON_FIELD_NUMBER: _ClassVar[int]
@@ -662,6 +664,7 @@ class ChangeTable(_message.Message):
     GLOBAL_TABLE_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     IS_ENCRYPTED_FIELD_NUMBER: _ClassVar[int]
+    CHANGE_ID_FIELD_NUMBER: _ClassVar[int]
     table_id: int
     if_revision: int
     settings_json: bytes
@@ -673,7 +676,8 @@ class ChangeTable(_message.Message):
     global_table: GlobalTable
     key: TableKey
     is_encrypted: bool
-    def __init__(self, table_id: _Optional[int] = ..., if_revision: _Optional[int] = ..., settings_json: _Optional[bytes] = ..., add_indexes: _Optional[_Iterable[_Union[Index, _Mapping]]] = ..., delete_indexes: _Optional[_Iterable[int]] = ..., index_settings: _Optional[_Iterable[_Union[IndexSettings, _Mapping]]] = ..., enable_streams: _Optional[_Iterable[_Union[Stream, _Mapping]]] = ..., disable_streams: _Optional[_Iterable[int]] = ..., global_table: _Optional[_Union[GlobalTable, _Mapping]] = ..., key: _Optional[_Union[TableKey, _Mapping]] = ..., is_encrypted: bool = ...) -> None: ...
+    change_id: bytes
+    def __init__(self, table_id: _Optional[int] = ..., if_revision: _Optional[int] = ..., settings_json: _Optional[bytes] = ..., add_indexes: _Optional[_Iterable[_Union[Index, _Mapping]]] = ..., delete_indexes: _Optional[_Iterable[int]] = ..., index_settings: _Optional[_Iterable[_Union[IndexSettings, _Mapping]]] = ..., enable_streams: _Optional[_Iterable[_Union[Stream, _Mapping]]] = ..., disable_streams: _Optional[_Iterable[int]] = ..., global_table: _Optional[_Union[GlobalTable, _Mapping]] = ..., key: _Optional[_Union[TableKey, _Mapping]] = ..., is_encrypted: bool = ..., change_id: _Optional[bytes] = ...) -> None: ...
 
 class SetMembership(_message.Message):
     __slots__ = ("table_id", "if_revision", "group", "deletes_table", "settings_json")

@@ -77,6 +77,8 @@ DISK_WAITS_LEVEL = 11
 
 # Nodes relay the traffic of routers and other nodes around a cut link.
 RELAY_LEVEL = 12
+# A table lists the ids of its last changes, so that routers can retry a change whose outcome is unknown.
+CHANGE_IDS_LEVEL = 12
 
 # The level that each CatalogCommand requires. An older catalog replica would ignore an unknown command and diverge.
 # `set_level` requires none, because it is proposed only when every process supports the new level.
@@ -106,6 +108,8 @@ def storage_format(level: int) -> int:
 
 def is_command_allowed(command: catalog_pb2.CatalogCommand, level: int) -> bool:
     """Whether every process of a cluster at `level` understands the command."""
+    if command.change_table.change_id:
+        return level >= CHANGE_IDS_LEVEL
     if command.tune.tunable in (catalog_pb2.STREAM_DELAY_MS, catalog_pb2.STREAM_RETENTION_MS):
         return level >= STREAMS_LEVEL
     if any(index.HasField("vector") for index in (*command.create_table.indexes, *command.change_table.add_indexes)):

@@ -1,7 +1,7 @@
 """Sends a command to the catalog group and passes its result to a callback.
 
-After an unknown outcome, a command is retried only if the caller declares it idempotent. CreateTable is, because its
-UUID identifies a table that an earlier attempt created.
+After an unknown outcome, a command is retried only if the caller can interpret the result of a retry. For example, the
+UUID of a CreateTable identifies a table that an earlier attempt created.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ OnResult = Callable[[catalog_pb2.CatalogResult], None]
 class CatalogPending(Pending):
     """A catalog command in flight. Passes the catalog's result to `on_result`, or fails the call if there is none."""
 
-    __slots__ = ("_call", "_idempotent", "_may_have_happened", "_on_result", "_services")
+    __slots__ = ("_call", "_may_have_happened", "_on_result", "_on_retry_result", "_services")
 
     def __init__(
         self,
@@ -29,8 +29,8 @@ class CatalogPending(Pending):
         command: bytes,
         deadline_s: float,
         on_result: OnResult,
+        on_retry_result: OnResult | None,
         *,
-        idempotent: bool,
         may_have_happened: bool = False,
     ) -> None:
         """`may_have_happened` is true if an earlier attempt at this command had an unknown outcome."""
@@ -41,7 +41,7 @@ class CatalogPending(Pending):
         self._services = services
         self._call = call
         self._on_result = on_result
-        self._idempotent = idempotent
+        self._on_retry_result = on_retry_result
         self._may_have_happened = may_have_happened
 
     def complete(self, result: data_pb2.Result) -> None:
@@ -52,17 +52,17 @@ class CatalogPending(Pending):
         self._services.run_guarded(self._call, lambda: self._on_result(catalog_pb2.CatalogResult.FromString(encoded)))
 
     def give_up(self, failure: Failure) -> None:
-        """Retry an idempotent command with an unknown outcome until the deadline. Otherwise fail the call."""
+        """Retry a command with an unknown outcome until the deadline, if the caller allows it. Or fail the call."""
         left_s = self.deadline_s - self._services.clock.monotonic()
-        if failure is Failure.UNKNOWN and self._idempotent and left_s > 0:
+        if failure is Failure.UNKNOWN and self._on_retry_result is not None and left_s > 0:
             self._services.port.submit(
                 CatalogPending(
                     self._services,
                     self._call,
                     self.item,
                     self.deadline_s,
-                    self._on_result,
-                    idempotent=True,
+                    self._on_retry_result,
+                    self._on_retry_result,
                     may_have_happened=True,
                 )
             )
@@ -72,8 +72,13 @@ class CatalogPending(Pending):
 
 
 def submit_command(
-    services: Services, call: Call, command: catalog_pb2.CatalogCommand, on_result: OnResult, *, idempotent: bool
+    services: Services,
+    call: Call,
+    command: catalog_pb2.CatalogCommand,
+    on_result: OnResult,
+    on_retry_result: OnResult | None,
 ) -> None:
+    """`on_retry_result` gets the result instead if an earlier attempt may have been applied. None forbids retries."""
     deadline_s = services.port.new_deadline_s()
     encoded = command.SerializeToString()
-    services.port.submit(CatalogPending(services, call, encoded, deadline_s, on_result, idempotent=idempotent))
+    services.port.submit(CatalogPending(services, call, encoded, deadline_s, on_result, on_retry_result))

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Final
 
 import orjson
@@ -17,10 +18,14 @@ from dynamo.errors import DynamoError, internal_server_error, resource_in_use, r
 from router import limits
 from router.operations.call import Call, NeedsCatalog, Services
 from router.operations.catalog_command import submit_command
+from router.operations.items import failure_error
 from router.operations.replicas.table_settings import with_shared_change
 from router.operations.tables import check_key, denied, find_any
+from router.routing.pending import Failure
+from topology.catalog.table_changes import CHANGE_IDS_MAX
 from topology.catalog.tables import CREATING, DELETING, NO_TABLES, TableInfo, TablesByName, tables_of
 from wire import catalog_pb2 as pb
+from wire.levels import CHANGE_IDS_LEVEL
 
 # The settings that affect authorization. See router.access.resources.
 _ACCESS_SETTINGS: Final = ("ResourcePolicy", "Tags", "StreamSettings")
@@ -146,9 +151,18 @@ class _ChangeRun:
         if change.global_table is None and table.global_table is not None:
             group = with_shared_change(table, table.global_table, command.change_table, self._services.clock.wall_ms())
             command.change_table.global_table.CopyFrom(group)
-        submit_command(
-            self._services, self._call, command, lambda result: self._handle_result(result, table), idempotent=False
-        )
+        on_retry_result = None
+        if self._services.copy.level >= CHANGE_IDS_LEVEL:
+            command.change_table.change_id = self._services.write_ids.next()
+            on_retry_result = partial(self._handle_retry_result, table=table)
+        submit_command(self._services, self._call, command, partial(self._handle_result, table=table), on_retry_result)
+
+    def _handle_retry_result(self, result: pb.CatalogResult, table: TableInfo) -> None:
+        """A refusal proves that the earlier attempt had no effect only if the table would still list its id."""
+        is_forgotten = not result.HasField("table") or result.table.revision - table.revision > CHANGE_IDS_MAX
+        if is_forgotten and result.outcome != pb.CATALOG_OK:
+            raise failure_error(Failure.UNKNOWN)
+        self._handle_result(result, table)
 
     def _handle_result(self, result: pb.CatalogResult, table: TableInfo) -> None:
         match result.outcome:

@@ -48,13 +48,11 @@ def create_table(services: Services, call: Call, request: dict[str, Any]) -> Non
 
 def submit_creation(services: Services, call: Call, command: pb.CreateTable) -> None:
     """Send the command to the catalog, and respond to `call` when the table is active."""
-    submit_command(
-        services,
-        call,
-        pb.CatalogCommand(create_table=command),
-        lambda result: _created(services, call, result, command.name, command.uuid),
-        idempotent=True,
-    )
+
+    def on_result(result: pb.CatalogResult) -> None:
+        _created(services, call, result, command.name, command.uuid)
+
+    submit_command(services, call, pb.CatalogCommand(create_table=command), on_result, on_result)
 
 
 def create_command(services: Services, call: Call, wanted: CreateTableRequest, uuid: str) -> pb.CreateTable:

@@ -21,7 +21,7 @@ from router.operations.replicas.rules import check_leaving
 from router.operations.table_description import describe_deleted
 from router.operations.tables import find_any
 from topology.base.job_kinds import TAKE_BACKUP
-from topology.catalog.tables import ACTIVE, TableInfo
+from topology.catalog.tables import ACTIVE, DELETING, TableInfo
 from wire import catalog_pb2 as pb
 
 
@@ -48,16 +48,23 @@ def _delete(services: Services, call: Call, table: TableInfo, attempts_left: int
         if result.outcome == pb.CATALOG_CONFLICT and attempts_left:
             # The table was changed or recreated in the meantime, so repeat the checks on the current one.
             _delete(services, call, newer_table(call, table, result), attempts_left - 1)
-        else:
+        elif result.outcome == pb.CATALOG_OK:
             _deleted(services, call, result, table)
+        else:
+            raise _refusal(result, table.name)
 
-    submit_command(services, call, pb.CatalogCommand(delete_table=command), on_result, idempotent=False)
+    def on_retry_result(result: pb.CatalogResult) -> None:
+        if result.table.uuid != table.uuid or result.table.state == DELETING:
+            # The earlier attempt may be what deleted the table, so a new table with the same name must stay.
+            _deleted(services, call, result, table)
+        else:
+            on_result(result)
+
+    submit_command(services, call, pb.CatalogCommand(delete_table=command), on_result, on_retry_result)
 
 
 def _deleted(services: Services, call: Call, result: pb.CatalogResult, table: TableInfo) -> None:
-    if result.outcome != pb.CATALOG_OK:
-        raise _refusal(result, table.name)
-    table_id = result.table.table_id
+    table_id = table.table_id
     description = describe_deleted(table, services.clock.wall_ms(), services.table_counts.known(table_id))
     body = orjson.dumps({"TableDescription": description})
     deadline_s = services.clock.monotonic() + services.table_activation_ms / 1000

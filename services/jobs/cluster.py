@@ -134,7 +134,11 @@ class Cluster:
     async def command(self, command: catalog_pb2.CatalogCommand) -> catalog_pb2.CatalogResult:
         """Submit an idempotent catalog command, wait for `copy` to catch up, and return the command's result."""
         call = confirmed_call()
-        submit_command(self.services, call, command, lambda one: call.succeed(one.SerializeToString()), idempotent=True)
+
+        def on_result(result: catalog_pb2.CatalogResult) -> None:
+            call.succeed(result.SerializeToString())
+
+        submit_command(self.services, call, command, on_result, on_result)
         result = catalog_pb2.CatalogResult.FromString(await call.response)
         await self.wait_for(lambda: self.copy.version >= result.version, self.services.table_activation_ms)
         return result

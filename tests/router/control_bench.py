@@ -62,7 +62,8 @@ class Bench:
         # How many of the next commands are overtaken by a change of somebody else, and what that is.
         self.overtaken = 0
         self.overtake: Callable[[], None] = self._tag_as_somebody_else
-        self.fails: Failure | None = None
+        # If set, the next command's response is lost, and this is called before the router learns of that.
+        self.after_lost_response: Callable[[], object] | None = None
         self.services = Services(
             port=self,
             capacity=Gate(self, self.copy, Meter(self.copy, CapacitySettings(), random.Random(1).random)),
@@ -92,15 +93,17 @@ class Bench:
     # --- the port -----------------------------------------------------------------------------------------------
 
     def submit(self, pending: Pending) -> None:
-        if self.fails is not None:
-            pending.give_up(self.fails)
-            return
         command = pb.CatalogCommand.FromString(pending.item)
         self.commands.append(command)
         if self.overtaken:
             self.overtaken -= 1
             self.overtake()
         result = self.state.apply(command)
+        if (meanwhile := self.after_lost_response) is not None:
+            self.after_lost_response = None
+            meanwhile()
+            pending.give_up(Failure.UNKNOWN)
+            return
         pending.complete(data_pb2.Result(status=data_pb2.OK, item=result.SerializeToString()))
         self.copy.replace(self.state.catalog)
 

@@ -24,8 +24,9 @@ from control_bench import (
 from recorded_call import REGION
 
 from router.limits import TABLE_CHANGE_ATTEMPTS_MAX
-from router.routing.pending import Failure
+from topology.catalog.table_changes import CHANGE_IDS_MAX
 from wire import catalog_pb2 as pb
+from wire.levels import CHANGE_IDS_LEVEL
 
 pytestmark = pytest.mark.unit
 
@@ -221,12 +222,53 @@ def test_a_change_that_is_always_overtaken_is_given_up(bench: Bench) -> None:
     assert bench.overtaken == 0
 
 
-def test_a_change_whose_outcome_is_unknown_is_a_500_and_not_repeated(bench: Bench) -> None:
+def test_change_is_not_retried_before_the_upgrade_is_finished() -> None:
+    bench = Bench(level=CHANGE_IDS_LEVEL - 1)
     bench.table()
-    sent = len(bench.commands)
-    bench.fails = Failure.UNKNOWN
+    bench.after_lost_response = lambda: None
     assert bench.update_refused(DeletionProtectionEnabled=True)[0] == "InternalServerError"
-    assert len(bench.commands) == sent
+    assert not bench.commands[-1].change_table.change_id
+
+
+def tag_as_another_router(bench: Bench, times: int) -> None:
+    bench.copy.replace(bench.state.catalog)
+    for number in range(times):
+        bench.call("TagResource", ResourceArn=ARN, Tags=[{"Key": "owner", "Value": f"theirs-{number}"}])
+
+
+def test_change_whose_response_is_lost_succeeds_and_does_not_undo_later_changes(bench: Bench) -> None:
+    bench.table()
+    bench.after_lost_response = lambda: tag_as_another_router(bench, times=CHANGE_IDS_MAX - 1)
+    bench.call("TagResource", ResourceArn=ARN, Tags=[{"Key": "owner", "Value": "ours"}])
+    assert bench.call("ListTagsOfResource", ResourceArn=ARN)["Tags"][0]["Value"].startswith("theirs")
+
+
+def test_change_whose_id_was_evicted_before_the_retry_stays_unknown(bench: Bench) -> None:
+    bench.table()
+    bench.after_lost_response = lambda: tag_as_another_router(bench, times=CHANGE_IDS_MAX)
+    error = bench.refused("TagResource", ResourceArn=ARN, Tags=[{"Key": "owner", "Value": "ours"}])
+    assert error[0] == "InternalServerError"
+    assert bench.call("ListTagsOfResource", ResourceArn=ARN)["Tags"][0]["Value"].startswith("theirs")
+
+
+def test_change_that_was_overtaken_and_lost_its_response_is_planned_again(bench: Bench) -> None:
+    bench.table()
+    bench.overtaken, bench.after_lost_response = 1, lambda: None
+    bench.call("TagResource", ResourceArn=ARN, Tags=[{"Key": "ours", "Value": ""}])
+    assert [tag["Key"] for tag in bench.call("ListTagsOfResource", ResourceArn=ARN)["Tags"]] == ["theirs-2", "ours"]
+
+
+def test_deletion_whose_response_is_lost_succeeds(bench: Bench) -> None:
+    bench.table()
+    bench.after_lost_response = lambda: None
+    assert bench.call("DeleteTable", TableName="music")["TableDescription"]["TableStatus"] == "DELETING"
+
+
+def test_retried_deletion_leaves_a_new_table_with_the_same_name(bench: Bench) -> None:
+    bench.table()
+    bench.after_lost_response = bench.replace_as_somebody_else
+    assert bench.call("DeleteTable", TableName="music")["TableDescription"]["TableStatus"] == "DELETING"
+    assert bench.describe()["TableStatus"] == "ACTIVE"
 
 
 @pytest.mark.parametrize(("state", "doing"), [(pb.TABLE_CREATING, "created"), (pb.TABLE_DELETING, "deleted")])

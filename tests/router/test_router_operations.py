@@ -828,10 +828,11 @@ def test_a_protected_table_is_not_deleted(bench: Bench) -> None:
     assert bench.submitted == []
 
 
-def test_delete_table_with_unknown_outcome_is_a_500_and_not_repeated(bench: Bench) -> None:
+def test_delete_table_whose_retry_is_refused_stays_unknown(bench: Bench) -> None:
     call = bench.call("DeleteTable", {"TableName": "things"})
     bench.answer_catalog_read()
     bench.submitted.pop().give_up(Failure.UNKNOWN)
+    bench.submitted.pop().give_up(Failure.NOT_DONE)
     assert call.error[0] == "InternalServerError"
     assert bench.submitted == []
 

@@ -261,6 +261,8 @@ class CatalogState:
         table = self._by_id.get(command.table_id)
         if table is None:
             return self._result(pb.CATALOG_TABLE_NOT_FOUND)
+        if command.change_id in table.change_ids:
+            return self._result(pb.CATALOG_OK, table)
         if table.state != pb.TABLE_ACTIVE:
             return self._result(pb.CATALOG_TABLE_NOT_ACTIVE, table)
         if table.revision != command.if_revision or self._has_departed(command.global_table):

@@ -11,6 +11,8 @@ from collections.abc import Iterable
 from topology.catalog.global_tables import outbox_name
 from wire import catalog_pb2 as pb
 
+# How many of its last changes a table remembers, so that a retry of one of them is not applied again.
+CHANGE_IDS_MAX = 4
 _KEY_TYPES = frozenset((pb.KEY_S, pb.KEY_N, pb.KEY_B))
 _PROJECTIONS = frozenset((pb.PROJECT_ALL, pb.PROJECT_KEYS_ONLY, pb.PROJECT_INCLUDE))
 # An index only moves forward through these states.
@@ -110,8 +112,11 @@ def changed(table: pb.Table, command: pb.ChangeTable, next_id: int) -> pb.Table 
     result.recordings.extend(stream.consumer for stream in command.enable_streams if stream.job_json)
     if command.disable_streams or any(not stream.job_json for stream in command.enable_streams):
         result.has_unsettled_stream = True
-        return result
-    return result if command.is_encrypted or _differs(result, table) else table
+    elif not command.is_encrypted and not _differs(result, table):
+        return table
+    if command.change_id:
+        result.change_ids[:] = [*table.change_ids, command.change_id][-CHANGE_IDS_MAX:]
+    return result
 
 
 def with_key_problem(table: pb.Table, command: pb.SetKeyProblem) -> pb.Table | None:
