@@ -179,7 +179,9 @@ class _Run:
         if (reason := next(self.activity.pending(), "")) or self.activity.has_job_ended():
             return reason
         needed = set(victim).intersection(self.activity.needs)
-        if needed and any(job.node in needed for job in getattr(ClusterSnapshot(self.cluster, None), "waiting_jobs", ())):
+        if needed and any(
+            job.node in needed for job in getattr(ClusterSnapshot(self.cluster, None), "waiting_jobs", ())
+        ):
             self.situations.append(WAITS)
             return ""
         return "the job has not ended"
@@ -195,7 +197,8 @@ class _Run:
 
     def has_lost_two_of_four_voters(self, victim: Victim) -> bool:
         replicas = [one for process in self.activity.home.context.processes() for one in process.host.replicas.values()]
-        return any(len(set(victim).intersection(one.group.membership.voters)) == 2 for one in replicas)
+        voters = [set(replica.group.membership.voters) for replica in replicas]
+        return any(len(one) == 4 and len(one.intersection(victim)) == 2 for one in voters)
 
 
 @cache

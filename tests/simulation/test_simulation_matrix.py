@@ -1,0 +1,80 @@
+"""A sample of the matrix of single faults and activities, and its command. `make matrix` runs all of it."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+import pytest
+
+from simulation.matrix.__main__ import PAGE, main, table
+from simulation.matrix.activities import ACTIVITIES
+from simulation.matrix.faults import FAULTS
+from simulation.matrix.run import FOUR_VOTERS, WAITS, Case, cases, run_case
+from simulation.outcome import SeedOutcome
+
+pytestmark = [pytest.mark.simulation, pytest.mark.fast]
+
+
+def case(activity: str, fault: str, *victim: str, start: float = 0.0) -> Case:
+    return Case(activity, fault, victim, seed=1, start=start)
+
+
+def name_of(case: Case) -> str:
+    return "-".join((case.activity, case.fault, *case.victim))
+
+
+@pytest.mark.parametrize(
+    "sample",
+    [
+        case("backfill", "link-cut", "n1", "n3"),
+        case("backfill", "az-isolated", "n3", start=0.03),
+        case("transactions", "az-killed", "n1", "r1", start=0.5),
+        case("transactions", "router-link-cut", "r1", "n2", start=0.5),
+    ],
+    ids=name_of,
+)
+def test_single_fault_stops_nothing(sample: Case) -> None:
+    outcome = run_case(sample)
+    assert (outcome.violation, outcome.situations) == ("", [])
+
+
+def test_run_fails_when_a_partition_loses_its_majority() -> None:
+    outcome = run_case(case("transactions", "node-killed", "n1", "n2"))
+    assert "has succeeded for 2." in outcome.violation
+    assert outcome.situations == []
+
+
+def test_every_cell_has_several_victims_with_different_starts() -> None:
+    starts = Counter(
+        (activity, fault) for activity, fault, _ in {(one.activity, one.fault, one.start) for one in cases(1)}
+    )
+    assert min(starts.values()) > 1 or {activity for activity, _ in starts if starts[activity, _] == 1} == {"repair"}
+    assert len(starts) == len(ACTIVITIES) * len(FAULTS)
+
+
+def test_table_shows_the_worst_run_and_never_shows_a_failure_as_a_pass() -> None:
+    def outcome(gap_ms: int, terms: int, *situations: str, violation: str = "") -> SeedOutcome:
+        counts = {"gap_ms": gap_ms, "terms": terms}
+        return SeedOutcome(seed=1, violation=violation, counts=counts, situations=list(situations))
+
+    outcomes = {
+        case("move", "node-killed", "n1"): outcome(700, 1),
+        case("move", "node-killed", "n4"): outcome(200, 2, WAITS),
+        case("move", "az-killed", "n1", "n4"): outcome(2200, 0, FOUR_VOTERS, violation="no writes"),
+        case("move", "az-killed", "n3"): outcome(300, 1),
+        case("move", "link-cut", "n1", "n2"): outcome(200, 0, violation="the job has not ended"),
+        case("move", "link-cut", "n1", "n3"): outcome(200, 0),
+    }
+    assert table(outcomes).splitlines()[2] == f"| `move` | 0.7 / 2, waits | 0.3 / 1, {FOUR_VOTERS} | **failed** |"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", [[], ["--trace"]], ids=["pool", "trace"])
+def test_command_with_filters_leaves_the_manual_unchanged(options, tmp_path, capsys) -> None:
+    page = tmp_path / "page.md"
+    page.write_text(before := PAGE.read_text())
+    assert main(["--activity", "items", "--fault", "link-cut", "--victim", "n1,n2", *options], page) == 0
+    output = capsys.readouterr().out
+    assert "1 run: 0 failed" in output
+    assert ("fault injected: link-cut" in output) == bool(options)
+    assert page.read_text() == before
