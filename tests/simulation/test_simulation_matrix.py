@@ -39,7 +39,7 @@ def test_single_fault_stops_nothing(sample: Case) -> None:
 
 
 def test_run_fails_when_a_partition_loses_its_majority() -> None:
-    outcome = run_case(case("transactions", "node-killed", "n1", "n2"))
+    outcome = run_case(case("transactions", "node-isolated", "n1", "n2"))
     assert "has succeeded for 2." in outcome.violation
     assert outcome.situations == []
 
