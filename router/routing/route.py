@@ -12,7 +12,7 @@ class Route:
 
     def __init__(self) -> None:
         self.leader = ""
-        # `term` is the highest term seen. `leader_term` is the term of `leader`, or 0 if it was learned without one.
+        # `term` is the highest term seen. New writes are addressed to `leader_term`, which is 0 if `term` is in doubt.
         self.term = 0
         self.leader_term = 0
         self.replicas: tuple[str, ...] = ()

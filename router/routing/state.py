@@ -112,7 +112,7 @@ class RoutingState:
         """Stop treating a removed node as a leader. The operations in flight on its stream can still complete."""
         for route in self._routes.values():
             if route.leader == node_id:
-                route.leader, route.leader_term = "", 0
+                route.leader = ""
 
     def node_responded(self, node_id: str, now_s: float, hybrid_time: int = 0) -> None:
         """Record that a frame arrived from the node, and the node's hybrid time if the frame has one. Hot path."""
@@ -132,9 +132,8 @@ class RoutingState:
             # Another node has lost contact with the leader of this term, but the leader has not stepped down.
             return
         before = route.leader
-        route.term = term
+        route.term = route.leader_term = term
         route.leader = leader
-        route.leader_term = term if leader else 0
         if leader:
             self._wake(route, now_s)
             if before != leader:
@@ -371,9 +370,11 @@ class RoutingState:
             route.leader_term = 0
             if route.leader:
                 self._wake(route, now_s)
-        elif not route.leader and hint and hint != node_id:
-            route.leader = hint
+        elif not route.leader and hint == node_id:
+            # A probe has found the leader in another term, which may even be lower after a recovery.
             route.leader_term = 0
+        elif not route.leader and hint:
+            route.leader = hint
             self._wake(route, now_s)
         if pending.attempts >= 3:
             # Back off, or the operation would bounce between nodes that name each other during an election.
@@ -430,7 +431,6 @@ class RoutingState:
         route = self._route(pending.partition)
         if not route.leader:
             route.leader = node_id
-            route.leader_term = 0
             self._wake(route, now_s)
 
     def _probe(self, now_s: float) -> None:
@@ -450,7 +450,7 @@ class RoutingState:
                 pending.attempts = max(pending.attempts, 2)
                 node_id = live[route.probe_count % len(live)]
                 if pending.is_remembered:
-                    self._stamp_write(node_id, pending, route.term if pending.in_doubt else 0)
+                    self._stamp_write(node_id, pending, route.term if pending.in_doubt else route.leader_term)
                 self._send(node_id, pending, now_s, first=False)
 
     # --- deadlines -------------------------------------------------------------------------------------------------

@@ -318,6 +318,29 @@ def test_a_repeat_waits_for_a_leader_and_probes_only_in_a_term_that_is_known() -
     assert [operation.term for operation in harness.sendings_of(pending)] == [6, 7]
 
 
+def test_write_that_probes_a_dead_node_during_an_election_is_retried() -> None:
+    harness = Harness()
+    harness.hint("n1", "n1", 6)
+    harness.hint("n2", "", 7)
+    pending = harness.submit(pb.PUT)
+    harness.advance(limits.PROBE_MS / 1000)
+    harness.write_frames()
+    lose_stream(harness, pending)
+    harness.hint("n3", "n3", 8)
+    harness.advance(limits.RETRY_MS_MAX / 1000)
+    assert [operation.term for operation in harness.sendings_of(pending)] == [7, 8]
+
+
+def test_write_reaches_a_leader_whose_term_is_lower_than_the_routers() -> None:
+    harness = Harness()
+    harness.hint("n1", "", 6)
+    pending = harness.submit(pb.PUT)
+    harness.advance(limits.PROBE_MS / 1000)
+    harness.answer(pending.node, pending, pb.NOT_LEADER, leader=pending.node)
+    harness.advance((limits.RETRY_MS_MAX + limits.PROBE_MS) / 1000)
+    assert [operation.term for operation in harness.sendings_of(pending)] == [6, 0]
+
+
 def test_a_denial_of_a_term_that_is_over_does_not_unseat_the_leader() -> None:
     harness = Harness()
     harness.hint("n1", "n1", 1)
