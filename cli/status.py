@@ -53,7 +53,7 @@ from runtime.json_type import Json
 from topology.base.addresses import is_loopback
 from topology.settings.certificates import operator_certificates
 from topology.settings.cluster import ClusterSettings
-from topology.status.problems import link_problems, space_problems
+from topology.status.problems import hung_disk_problems, link_problems, space_problems
 from wire.http2.client import TLS_ERROR
 from wire.tls import CertificateProblem
 
@@ -124,6 +124,7 @@ def status(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> No
         statuses = [response.status for response in responses[0] if response.status is not None]
         warnings = [line for lines in by_report.values() for line in lines] + key_warnings
         warnings += [problem.text for problem in (*space_problems(statuses), *link_problems(statuses))]
+        warnings += [problem.text for problem in hung_disk_problems(statuses)]
         advice = advice_lines(found, settings.membership.replace_after_ms, folder.option)
         documents[region] = found.to_json() | {"warnings": warnings, "advice": advice} | encryption
         if by_report.get("backups"):

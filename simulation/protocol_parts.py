@@ -150,7 +150,7 @@ class Partition:
             cast("RaftReplica", self),
             self.state,
             self.clock,
-            RangeSlices(lambda: None, self._seconds, compute_at_once, disk_reads.load),
+            RangeSlices(lambda: None, self._seconds, compute_at_once, disk_reads.try_load),
             disk_reads,
             1000,
             cast("Any", self._cluster),

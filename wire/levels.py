@@ -79,6 +79,8 @@ DISK_WAITS_LEVEL = 11
 RELAY_LEVEL = 12
 # A table lists the ids of its last changes, so that routers can retry a change whose outcome is unknown.
 CHANGE_IDS_LEVEL = 12
+# The status of a node reports that its disk hangs.
+HUNG_DISKS_LEVEL = 12
 
 # The level that each CatalogCommand requires. An older catalog replica would ignore an unknown command and diverge.
 # `set_level` requires none, because it is proposed only when every process supports the new level.

@@ -39,6 +39,8 @@ _ROWS_PER_CLOCK_CHECK = 32
 # A periodic sweep leaves 90% of the event loop to clients. A sweep that an operator requested leaves half.
 PAUSE_S = 0.009
 FORCED_PAUSE_S = 0.001
+# The pause after a load was refused, because the disk hangs or is overloaded.
+LOAD_RETRY_S = 0.1
 
 
 class ExpiringTable(NamedTuple):
@@ -179,8 +181,8 @@ class ExpirySweeper:
                 )
             except NotCached as missed:
                 loaded = asyncio.Event()
-                self._host.disk_reads.load(missed.misses, loaded.set)
-                await loaded.wait()
+                is_loading = self._host.disk_reads.try_load(missed.misses, loaded.set)
+                await (loaded.wait() if is_loading else asyncio.sleep(LOAD_RETRY_S))
                 self._slice_ends_at = self._clock.monotonic() + SLICE_S
                 continue
             if expired:

@@ -73,12 +73,15 @@ class NodeHost:
         # Set by node.relay. `divert` returns True if it has taken a partition message, to send it around a cut link.
         self.divert: Callable[[str, int, PartitionMessage], bool] = lambda _node_id, _group_id, _message: False
         self.partition_message_seen: Callable[[str], None] = lambda _sender: None
-        self.disk_reads = DiskReads(store.load, self._read_in_thread, loop.call_soon, clock.monotonic)
+        timeout_s = settings.replication.election_timeout_max_s
+        self.disk_reads = DiskReads(store.load, self._read_in_thread, loop.call_soon, clock.monotonic, timeout_s)
+        # The kind of disk operation that hangs, "sync" or "read", or None.
+        self.hung_operation: str | None = None
         self._range_slices = RangeSlices(
             lambda: loop.call_soon(self._read_ranges),
             clock.monotonic,
             partial(self._compute, "reads"),
-            self.disk_reads.load,
+            self.disk_reads.try_load,
             settings.pages_max,
         )
         cluster = self._cluster = CatalogCluster(
@@ -276,17 +279,29 @@ class NodeHost:
     def timer(self) -> None:
         """Schedule a turn for groups with a timer due. Call it every few milliseconds, or as `quiescence` specifies."""
         now = self._monotonic()
-        if self.quiescence.try_continue(now):
+        is_reading = bool(self.disk_reads.watch.running)
+        if is_reading:
+            self.quiescence.end()
+        elif self.quiescence.try_continue(now):
             return
-        if self._turns.syncs.is_late(now, self.led_groups):
-            # The disk is stuck. Followers still acknowledge heartbeats, but this node cannot commit anything.
-            for group in self._groups.values():
-                group.resign()
+        self._check_disk(now)
         self._turns.dirty.update(self.quiescence.due(now))
         if self._turns.has_work:
             self._turns.kick()
-        elif not self._turns.syncs.durability.must_hold:
+        elif not (is_reading or self._turns.syncs.durability.must_hold):
             self.quiescence.begin(now)
+
+    def _check_disk(self, now: float) -> None:
+        """While the disk hangs, give up all leaderships. Heartbeats continue, so no follower would notice by itself."""
+        can_sync, can_read = not self._turns.syncs.check_hung(now), not self.disk_reads.check_hung(now)
+        if can_sync and can_read and self.hung_operation is None:
+            return
+        self.hung_operation = "sync" if not can_sync else "read" if not can_read else None
+        for group_id, replica in self.replicas.items():
+            replica.group.election.is_disk_hung = self.hung_operation is not None
+            if self.hung_operation is not None and replica.transfer.try_hand_over(now, can_commit=can_sync):
+                log.info("leadership_hand_over", partition=group_id, hung_operation=self.hung_operation)
+                self._turns.wake(group_id)
 
     # ------------------------------------------------------------------ the catalog
     @property

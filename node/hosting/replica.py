@@ -180,8 +180,8 @@ class Replica:
     @property
     def has_work(self) -> bool:
         """Whether the replica has unfinished work that a turn may advance, now or later."""
-        state = self.state
-        is_busy = self.has_arrivals or self.transfer.is_in_progress or state.lineage.waits_for_parent
+        state, has_writes = self.state, self.has_arrivals or bool(self._writes.parked)
+        is_busy = has_writes or self.transfer.is_in_progress or state.lineage.waits_for_parent
         return is_busy or bool(state.outbox or state.unfinished_backfills or state.transactions.unfinished)
 
     @property
@@ -193,6 +193,7 @@ class Replica:
         leadership = self.leadership
         if leadership is None:
             return at
+        at = min(at, self._writes.parked_until)
         return min(
             at, leadership.indexing.next_event_at, leadership.recovery.next_event_at, leadership.split.next_event_at
         )
@@ -240,7 +241,7 @@ class Replica:
             writes.is_slow = now - in_flight[0].proposed_at > SLOW_COMMIT_S
         if now < self.transfer.paused_until:
             return
-        if writes:
+        if writes or now > writes.parked_until:
             for session, operation, _ in writes.expire_waiting(now):
                 session.refuse(operation.id, data_pb2.OVERLOADED)
         split = leadership.split

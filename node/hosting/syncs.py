@@ -7,15 +7,19 @@ that depends on a journal write is sent only after the sync that covers that wri
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from typing import Final
 
 from node.base.counters import NodeMetrics
+from node.base.disk_watch import DiskWatch
 from node.base.interfaces import HostSettings, Links, Loop
 from node.hosting.durability import Durability
-from node.hosting.sync_watch import SyncWatch
 from replication.batching.appends import drop_group
 from replication.messages import Kind, Message
 from replication.ports import Store
 from replication.raft.replica import RaftReplica
+
+# The process stops if a sync takes longer than this.
+SYNC_STUCK_S: Final = 30.0
 
 # A message that waits for a sync: (target node, group id, message).
 Held = tuple[str, int, Message]
@@ -45,7 +49,8 @@ class Syncs:
         self._metrics = metrics
         self._ended = ended
         self.durability: Durability[Held] = Durability()
-        self.watch = SyncWatch()
+        self.watch = DiskWatch("sync", settings.replication.election_timeout_max_s)
+        self._sync_number = 0
         # The groups with journal writes since the last sync started.
         self._unsynced: set[int] = set()
 
@@ -79,13 +84,13 @@ class Syncs:
         if not self._settings.durable:
             self._ended(covered, None)
             return
-        self.watch.started(self._monotonic())
+        self._sync_number = self.watch.started(self._monotonic())
         self._loop.sync_in_thread(self._store.sync, lambda error: self._ended(covered, error))
 
     def release(self, covered: Covered) -> list[int]:
         """After a successful sync, send the messages that it releases. Return the groups that can commit or apply."""
-        if self.watch.started_at is not None:
-            self._metrics.sync_seconds.observe(self.watch.ended(self._monotonic()))
+        if self.watch.running:
+            self._metrics.sync_seconds.observe(self.watch.ended(self._sync_number, self._monotonic()))
         committing: list[int] = []
         for group, index in covered:
             if self._groups.get(group.group_id) is not group:
@@ -96,9 +101,11 @@ class Syncs:
             self._links.send(target, group_id, message)
         return committing
 
-    def is_late(self, now: float, led_groups: Callable[[], list[int]]) -> bool:
-        """Whether the running sync is so slow that this node should stop leading. Raises TimeoutError if it hangs."""
-        return self.watch.is_late(now, 2 * self._settings.replication.election_timeout_max_s, led_groups)
+    def check_hung(self, now: float) -> bool:
+        """Return whether the running sync hangs. Raises TimeoutError after SYNC_STUCK_S."""
+        if (waited_s := self.watch.poll(now)) > SYNC_STUCK_S:
+            raise TimeoutError(f"a disk sync has not completed after {waited_s:.0f} s")
+        return self.watch.is_hung
 
 
 def without_group(held: Held, group_id: int) -> Held | None:

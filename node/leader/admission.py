@@ -8,6 +8,7 @@ write that times out after it was proposed has an unknown outcome.
 
 from __future__ import annotations
 
+import math
 from bisect import insort_left
 from collections import deque
 from operator import attrgetter
@@ -29,7 +30,7 @@ SLOW_COMMIT_S: Final = 0.25
 SLOW_PROPOSED_BYTES_MAX: Final = 256 * 1024
 # The limit on uncommitted large writes in all partitions that a node leads. It leaves disk time for small writes.
 NODE_LARGE_BYTES_MAX: Final = 4 * 1024 * 1024
-# A write that has been queued for longer than this is rejected as OVERLOADED.
+# A write that has been queued or parked for longer than this is rejected as OVERLOADED.
 WAIT_S_MAX = 0.5
 # New writes are rejected as OVERLOADED once the queued and uncommitted writes of a partition hold this many bytes.
 HELD_BYTES_MAX = 64 * 1024 * 1024
@@ -123,6 +124,8 @@ class WriteQueue:
         # Writes that wait for a disk read, each followed by the later writes that must not overtake it, such as its
         # retries. All other writes go ahead.
         self.parked: dict[OrderKey, list[WriteGroup]] = {}
+        # No parked write expires before this time.
+        self.parked_until = math.inf
         # The number and the bytes of accepted writes that are still queued or uncommitted.
         self.operations = 0
         self.held_bytes = 0
@@ -213,6 +216,8 @@ class WriteQueue:
 
     def expire_waiting(self, now: float) -> list[QueuedOperation]:
         """Stamp the new writes with `now`. Remove and return the writes that have waited longer than WAIT_S_MAX."""
+        if now > self.parked_until:
+            self._unpark_late(now)
         late: list[QueuedOperation] = []
         self._small.expire_waiting(now, late)
         if self._large:
@@ -270,6 +275,19 @@ class WriteQueue:
         session.waiting_for_disk += 1
         alone = WriteGroup(batch.since, [write], batch.is_large, batch.is_urgent)
         self.parked.setdefault(order_key(operation), []).append(alone)
+        if not batch.is_urgent:
+            self.parked_until = min(self.parked_until, batch.since + WAIT_S_MAX)
+
+    def _unpark_late(self, now: float) -> None:
+        """Return the writes that have been parked for too long to their queues, together with those behind them."""
+        self.parked_until = math.inf
+        for key, groups in list(self.parked.items()):
+            if groups[0].is_urgent:
+                continue
+            if now - groups[0].since > WAIT_S_MAX:
+                self.unpark(key)
+            else:
+                self.parked_until = min(self.parked_until, groups[0].since + WAIT_S_MAX)
 
     def unpark(self, key: OrderKey) -> None:
         """Return parked writes to their queues. The time that they were parked counts as waiting."""

@@ -47,6 +47,7 @@ from replication.raft.replica import RaftReplica
 from runtime.hybrid_clock import HybridClock
 from runtime.logs import get_logger
 from wire import data_pb2, log_pb2
+from wire.operation_kinds import URGENT
 
 log = get_logger()
 
@@ -263,7 +264,9 @@ class Leadership:
         vote = self._context.transactions.open.get(operation.key)
         keys = keys_read_by(operation, self._state) if vote is None else vote.keys
         others = misses_of(self.pending.newest, keys + collection_keys(keys, self._state))
-        self._disk_reads.load(misses + others, partial(self._loaded, order_key(operation)))
+        # A write whose load is refused expires. An urgent one never expires, so it must get its load.
+        load = self._disk_reads.load if operation.kind in URGENT else self._disk_reads.try_load
+        load(misses + others, partial(self._loaded, order_key(operation)))
 
     def _loaded(self, key: OrderKey) -> None:
         self._writes.unpark(key)

@@ -37,7 +37,14 @@ from topology.status.stream_readers import READ_STREAMS_MAX, READS_REMEMBERED_S
 from wire import catalog_pb2, data_pb2, log_pb2, services
 from wire.http2 import direct
 from wire.http2.stream import Stream
-from wire.levels import DISK_WAITS_LEVEL, LEVEL, is_command_allowed, join_refusal, needs_finished_upgrade
+from wire.levels import (
+    DISK_WAITS_LEVEL,
+    HUNG_DISKS_LEVEL,
+    LEVEL,
+    is_command_allowed,
+    join_refusal,
+    needs_finished_upgrade,
+)
 
 log = get_logger()
 # The most streams that the status lists for one replica.
@@ -249,6 +256,7 @@ class NodeService:
             faults=self._faults.texts() if self._faults is not None else (),
             damage=self._damage,
             disk_full=self._is_disk_full(),
+            hung_disk_operation=host.hung_operation if host.level >= HUNG_DISKS_LEVEL else None,
             waiting_for_space=host.space.waiting_jobs(),
             cluster_level=host.level,
             program_level=LEVEL,

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
+from node.base.disk_watch import DiskWatch
 from node.base.interfaces import Compute
 from node.machine.state import PartitionState
 from node.sessions.router import RouterSession
@@ -24,15 +25,17 @@ THREADS_MAX: Final = 16
 # therefore gets its own thread.
 BATCH_S: Final = 0.01
 BATCH_KEYS_MAX: Final = 32
-# While this many gets wait for the disk, further gets that miss are rejected as OVERLOADED. Writes and range reads are
-# limited by their own queues.
+# While this many gets wait for the disk, further gets that miss are rejected as OVERLOADED.
 GETS_WAITING_MAX: Final = 2048
+# While this many misses are queued, no request gets a load. A write that has expired leaves its misses in the queue.
+MISSES_QUEUED_MAX: Final = 16_384
 
 
 class _Waiter:
-    __slots__ = ("loaded", "missing")
+    __slots__ = ("is_request", "loaded", "missing")
 
-    def __init__(self, missing: int, loaded: Callable[[], None]) -> None:
+    def __init__(self, missing: int, loaded: Callable[[], None], is_request: bool) -> None:
+        self.is_request = is_request
         self.missing = missing
         self.loaded = loaded
 
@@ -46,7 +49,9 @@ class DiskReads:
         in_thread: Compute,
         call_soon: Callable[[Callable[[], None]], object],
         monotonic: Callable[[], float],
+        timeout_s: float = 0.0,
     ) -> None:
+        self.watch = DiskWatch("read", timeout_s)
         self._load = load
         self._in_thread = in_thread
         self._call_soon = call_soon
@@ -54,14 +59,34 @@ class DiskReads:
         # The misses that are queued or being loaded. Operations that miss the same rows share one load.
         self._waiters: dict[Miss, list[_Waiter]] = {}
         self._queue: deque[Miss] = deque()
-        self._threads = 0
         self._batch_keys = 1
         self._gets_waiting = 0
         self.loads_total = 0
 
-    def load(self, misses: list[Miss], loaded: Callable[[], None]) -> None:
+    def check_hung(self, now: float) -> bool:
+        """Return whether a read hangs. When that begins, end the wait of all requests."""
+        was_hung = self.watch.is_hung
+        self.watch.poll(now)
+        if self.watch.is_hung and not was_hung:
+            for waiter in [waiter for waiters in self._waiters.values() for waiter in waiters]:
+                if waiter.is_request and waiter.missing > 0:
+                    waiter.missing = 0
+                    waiter.loaded()
+        return self.watch.is_hung
+
+    def try_load(self, misses: list[Miss], read_again: Callable[[], None]) -> bool:
+        """Like `load`, for a request that can be retried elsewhere. Returns False if reads hang or the queue is full.
+
+        If reads begin to hang, `read_again` is called without the load.
+        """
+        if self.watch.is_hung or len(self._queue) >= MISSES_QUEUED_MAX:
+            return False
+        self.load(misses, read_again, is_request=True)
+        return True
+
+    def load(self, misses: list[Miss], loaded: Callable[[], None], *, is_request: bool = False) -> None:
         """Load one or more misses, and then call `loaded` on the event loop, between two turns."""
-        waiter = _Waiter(len(misses), loaded)
+        waiter = _Waiter(len(misses), loaded, is_request)
         if not self._queue:
             self._call_soon(self._start_threads)
         for miss in misses:
@@ -72,22 +97,22 @@ class DiskReads:
 
     def _start_threads(self) -> None:
         queue = self._queue
-        while queue and self._threads < THREADS_MAX:
+        while queue and len(self.watch.running) < THREADS_MAX:
             batch = [queue.popleft()]
             while queue and len(batch) < self._batch_keys and not (batch[0].end or queue[0].end):
                 batch.append(queue.popleft())
-            self._threads += 1
-            self._in_thread(partial(self._timed_load, batch), partial(self._ended, batch))
+            number = self.watch.started(self._monotonic())
+            self._in_thread(partial(self._timed_load, batch), partial(self._ended, number, batch))
 
     def _timed_load(self, batch: list[Miss]) -> float:
         started_s = self._monotonic()
         self._load(batch)
         return self._monotonic() - started_s
 
-    def _ended(self, batch: list[Miss], took_s: Any) -> None:
+    def _ended(self, number: int, batch: list[Miss], took_s: Any) -> None:
         if isinstance(took_s, Exception):
             raise took_s
-        self._threads -= 1
+        self.watch.ended(number, self._monotonic())
         self.loads_total += len(batch)
         if took_s <= BATCH_S:
             self._batch_keys = min(BATCH_KEYS_MAX, self._batch_keys + 1)
@@ -108,12 +133,12 @@ class DiskReads:
         try:
             item = state.get_cached(keyspace.item_key(operation.table_id, operation.key))
         except NotCached as error:
-            if self._gets_waiting >= GETS_WAITING_MAX:
-                session.refuse(operation.id, data_pb2.OVERLOADED)
-            else:
+            get_again = partial(self._get_again, state, session, operation)
+            if self._gets_waiting < GETS_WAITING_MAX and self.try_load(error.misses, get_again):
                 self._gets_waiting += 1
                 session.waiting_for_disk += 1
-                self.load(error.misses, partial(self._get_again, state, session, operation))
+            else:
+                session.refuse(operation.id, data_pb2.OVERLOADED)
             return
         session.respond_to_read(state, operation, item)
 

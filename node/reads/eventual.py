@@ -63,7 +63,9 @@ class EventualReads:
     def arrive(self, session: RouterSession, operation: data_pb2.Operation) -> bool:
         """Serve, reject or queue a read. Return True if it was queued and the partition needs a turn."""
         group = self._group
-        if group.journal.is_rebuilding or not group.members.is_voter:
+        # A replica that holds back entries for a hung disk would return ever older items, and no new stream records.
+        is_stuck = self._disk_reads.watch.is_hung and group.held_entries > 0
+        if is_stuck or group.journal.is_rebuilding or not group.members.is_voter:
             session.refuse(operation.id, data_pb2.UNAVAILABLE)
             return False
         if operation.kind in _STREAM_KINDS:

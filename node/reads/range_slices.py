@@ -70,7 +70,7 @@ class RangeSlices:
         wants_callback: Callable[[], object],
         monotonic: Callable[[], float],
         compute: Compute,
-        load: Callable[[list[Miss], Callable[[], None]], None],
+        try_load: Callable[[list[Miss], Callable[[], None]], bool],
         pages_max: int = READS_OPEN_MAX,
     ) -> None:
         """`wants_callback` schedules a call of `run`. `pages_max` is the number of started reads that fit in memory."""
@@ -78,7 +78,7 @@ class RangeSlices:
         self._wants_callback = wants_callback
         self._monotonic = monotonic
         self._compute = compute
-        self._load = load
+        self._try_load = try_load
         self._is_called_back = False
         # The remaining budget. Reads that arrive before the next callback use it too.
         self._units_left = CALLBACK_UNITS
@@ -215,12 +215,11 @@ class RangeSlices:
             self._open.append(read)
 
     def _wait_for_disk(self, read: _Read, misses: list[Miss]) -> None:
-        if read.reader is not None and read.reader.has_entries:
+        has_entries = read.reader is not None and read.reader.has_entries
+        if has_entries and self._try_load(misses, partial(self._evaluated, read, None)):
             self._in_thread.append(read)
-            self._load(misses, partial(self._evaluated, read, None))
-        elif len(self._loading) < READS_WAITING_MAX:
+        elif len(self._loading) < READS_WAITING_MAX and self._try_load(misses, partial(self._loaded, read)):
             self._loading.append(read)
-            self._load(misses, partial(self._loaded, read))
         else:
             read.session.refuse(read.operation.id, data_pb2.OVERLOADED)
 

@@ -43,6 +43,8 @@ class Election:
         # A random number that votes must echo, so that a delayed vote cannot elect a candidate that has lost its disk.
         self.candidacy = 0
         self._accepts_transfer = True
+        # Set by the host. This replica then refuses transfers, and campaigns only after the others have had their turn.
+        self.is_disk_hung = False
         # Before a restart, this replica may have been part of a leader's lease. It therefore starts as if it had just
         # heard from a leader and granted a short lease.
         self.leader_contact_at = parts.monotonic()
@@ -101,7 +103,7 @@ class Election:
             )
         # Peers and clients must not be redirected to a leader that has gone silent.
         engine.forget_leader()
-        if not self.may_lead:
+        if not self.may_lead or (self.is_disk_hung and self.pre_vote_attempts <= QUICK_PRE_VOTES_MAX + 1):
             return
         self._pre_vote_term, self._pre_votes = engine.term + 1, set()
         request = Message(Kind.PRE_VOTE_REQUEST, engine.term + 1, index=journal.last_index, log_term=journal.last_term)
@@ -116,11 +118,14 @@ class Election:
             self._pre_votes.add(voter)
         return len(self._pre_votes) >= self._members.peers_for_quorum
 
-    def on_timeout_now(self, leader: str, message: Message) -> bool:
-        """Handle a leadership transfer. Returns whether this replica should campaign."""
+    def on_timeout_now(self, leader: str, message: Message, *, is_behind: bool) -> bool:
+        """Handle a leadership transfer. Returns whether this replica should campaign.
+
+        `is_behind` means that it would have to wait for many disk reads before it could serve.
+        """
         if message.term != self._engine.term or leader != self._engine.leader_id:
             return False
-        if self._accepts_transfer and self.may_lead:
+        if self._accepts_transfer and self.may_lead and not (self.is_disk_hung or is_behind):
             return True
         self._members.send(leader, Message(Kind.TIMEOUT_NOW_REFUSED, message.term))
         return False

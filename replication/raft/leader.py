@@ -206,10 +206,11 @@ class Leader:
     def transfer(self, target: str | None) -> bool:
         """Ask a voter with the whole log to campaign (Raft dissertation section 3.10). False if no voter qualifies."""
         members = self._members
-        for voter in members.other_voters:
-            is_available = voter in members.connected and voter not in members.refused_transfer
-            is_caught_up = self.replicator.followers[voter].match_index == self._journal.last_index
-            if is_available and is_caught_up and target in (None, voter):
+        for voter in members.transfer_candidates:
+            # The match index would not do, because it waits for this leader's own sync, which may hang.
+            progress = self.replicator.followers[voter]
+            is_caught_up = progress.is_trusted and progress.acknowledged_index == self._journal.last_index
+            if is_caught_up and target in (None, voter):
                 self.has_offered_transfer = True
                 members.send(voter, Message(Kind.TIMEOUT_NOW, self._engine.term))
                 return True

@@ -9,12 +9,16 @@ adds the sender may not have arrived yet. The kinds in replication.messages.RESP
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Final
 
 from replication.group import ReplicaParts
 from replication.membership import Membership
 from replication.messages import Kind, Message
 from replication.raft.engine import Engine
 from replication.raft.timeouts import ElectionTimeouts
+
+# How long a peer that has refused a leadership transfer is offered no other. Its reason, such as a hung disk, may pass.
+REFUSAL_S: Final = 2.0
 
 
 class Members:
@@ -35,8 +39,8 @@ class Members:
         self.peers_for_quorum = 0
         # The nodes whose streams are up, including non-members.
         self.connected: set[str] = set()
-        # The peers that have refused a leadership transfer since they connected.
-        self.refused_transfer: set[str] = set()
+        # When each peer last refused a leadership transfer.
+        self._refused_at: dict[str, float] = {}
         self.switch_to(parts.journal.membership)
 
     @property
@@ -48,6 +52,17 @@ class Members:
     def is_any_peer_connected(self) -> bool:
         return not self.connected.isdisjoint(self.peers)
 
+    @property
+    def refused_transfer(self) -> set[str]:
+        """The peers that have refused a leadership transfer within REFUSAL_S, and since they connected."""
+        since = self._parts.monotonic() - REFUSAL_S
+        return {peer for peer, refused_at in self._refused_at.items() if refused_at > since}
+
+    @property
+    def transfer_candidates(self) -> list[str]:
+        refused = self.refused_transfer
+        return [voter for voter in self.other_voters if voter in self.connected and voter not in refused]
+
     def follow_log(self) -> None:
         """Switch to the newest membership in the log. Call this after any change to the log that may affect it."""
         if self._parts.journal.membership is not self.membership:
@@ -55,7 +70,7 @@ class Members:
 
     def switch_to(self, membership: Membership) -> None:
         self_id, members = self._parts.self_id, membership.members
-        self.refused_transfer.difference_update([peer for peer in self.peers if peer not in members])
+        self._refused_at = {peer: at for peer, at in self._refused_at.items() if peer in members}
         self.membership = membership
         self.is_voter = self_id in membership.voters
         self.is_dismissed = False
@@ -72,15 +87,15 @@ class Members:
     def set_connected(self, peer: str, is_connected: bool) -> None:
         if is_connected:
             self.connected.add(peer)
-            self.refused_transfer.discard(peer)
+            self._refused_at.pop(peer, None)
         else:
             self.connected.discard(peer)
 
     def set_refused_transfer(self, peer: str, has_refused: bool) -> None:
         if has_refused:
-            self.refused_transfer.add(peer)
+            self._refused_at[peer] = self._parts.monotonic()
         else:
-            self.refused_transfer.discard(peer)
+            self._refused_at.pop(peer, None)
 
     def query_membership(self, nodes: Iterable[str]) -> None:
         """Ask the leader, if it is among `nodes`, whether this replica is still a member. See `is_dismissed`.

@@ -25,7 +25,7 @@ from replication.raft.engine import CANDIDATE, FOLLOWER, LEADER, Engine
 from replication.raft.follower import Follower
 from replication.raft.leader import Leader
 from replication.raft.members import Members
-from replication.raft.progress import Progress
+from replication.raft.progress import NEARLY_CAUGHT_UP_ENTRIES, Progress
 from replication.raft.recovery import Recovery
 from replication.raft.timeouts import ElectionTimeouts
 from replication.raft.truncation import RATIO_FOR_ABSENT_MAX, entries_to_drop, length_ratio
@@ -60,7 +60,8 @@ class RaftReplica:
         self._share: ShareAppend | None = None
         self._on_leadership_lost: Callable[[], None] = lambda: None
         self._last_ready_index: Callable[[], int] | None = None
-        self._last_held = 0
+        # The number of committed entries that the gate held back at the last apply.
+        self.held_entries = 0
 
     def share_appends(self, share: ShareAppend) -> None:
         """Send single entries through `share` from now on. Every node of the cluster must support shared appends."""
@@ -71,7 +72,7 @@ class RaftReplica:
         self._on_leadership_lost = callback
 
     def gate_applies(self, last_ready_index: Callable[[], int]) -> None:
-        """Make a follower apply only up to `last_ready_index()`. The host must tick the group when that index grows."""
+        """Unless this is a ready leader, apply only up to `last_ready_index()`. The host must tick when it grows."""
         self._last_ready_index = last_ready_index
 
     # ------------------------------------------------------------------ state
@@ -184,19 +185,12 @@ class RaftReplica:
         return self.leader is not None and self.leader.transfer(target)
 
     def is_transfer_refused_by_all(self) -> bool:
-        members = self.members
-        return members.connected.intersection(members.other_voters) <= members.refused_transfer
+        return not self.members.transfer_candidates
 
     def expedite_commits(self) -> None:
         """Notify each follower of commits at once, as if it served reads, until its next acknowledgement."""
         for progress in self._followers().values():
             progress.expedite()
-
-    def resign(self) -> None:
-        """Step down without a successor, because this replica cannot make anything durable."""
-        if self.leader is not None:
-            self._step_down(self.term)
-            self._report_change()
 
     # ------------------------------------------------------------------ turns
     def next_event_at(self) -> float:
@@ -277,20 +271,21 @@ class RaftReplica:
             self.leader.commit()
         applied_index = self.engine.applied_index
         if self.engine.commit_index > applied_index:
-            self._apply(self._held_entries())
+            self._apply(self._entries_to_hold())
         return self.engine.applied_index > applied_index
 
-    def _held_entries(self) -> int:
+    def _entries_to_hold(self) -> int:
         """The number of committed entries that the gate holds back. While the log is too long, it must shrink."""
-        if self.leader is not None or self._last_ready_index is None:
+        if self.is_ready_leader or self._last_ready_index is None:
             return 0
         held, journal = max(0, self.engine.commit_index - self._last_ready_index()), self.journal
-        if held and length_ratio(len(journal), journal.payload_bytes, self.parts.settings) > RATIO_FOR_ABSENT_MAX:
-            held = min(held, max(0, self._last_held - 1))
-        self._last_held = held
+        is_growing = held > 0 and self.leader is None
+        if is_growing and length_ratio(len(journal), journal.payload_bytes, self.parts.settings) > RATIO_FOR_ABSENT_MAX:
+            held = min(held, max(0, self.held_entries - 1))
         return held
 
     def _apply(self, held: int = 0) -> None:
+        self.held_entries = held
         self.engine.apply_committed(None if self.leader is None else self.leader.entry_applied, held)
 
     def apply_now(self, start: bytes) -> bool:
@@ -349,7 +344,7 @@ class RaftReplica:
 
     def _request_votes(self, kind: Kind, *, is_transfer: bool = False) -> None:
         self.election.campaign(kind, is_transfer=is_transfer)
-        self._apply()
+        self._commit_and_apply()
         self._truncate_log()
 
     def inherit_leadership(self, parent_term: int) -> None:
@@ -480,7 +475,7 @@ class RaftReplica:
                 if has_won:
                     self._become_leader()
             case Kind.TIMEOUT_NOW:
-                if election.on_timeout_now(sender, message):
+                if election.on_timeout_now(sender, message, is_behind=self.held_entries > NEARLY_CAUGHT_UP_ENTRIES):
                     self._campaign(is_transfer=True)
             case Kind.TIMEOUT_NOW_REFUSED:
                 if message.term == self.term:

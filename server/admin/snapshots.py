@@ -40,7 +40,14 @@ from topology.placement import balance
 from topology.settings.cluster import ClusterSettings
 from topology.status import node_progress
 from topology.status.health import ClusterHealth, full_disks
-from topology.status.problems import Problem, by_kind, link_problems, node_key_problems, space_problems
+from topology.status.problems import (
+    Problem,
+    by_kind,
+    hung_disk_problems,
+    link_problems,
+    node_key_problems,
+    space_problems,
+)
 from wire import data_pb2 as pb
 from wire.catalog_pb2 import Catalog
 from wire.router_health import OWN_REASONS, RouterHealth
@@ -142,7 +149,7 @@ class ClusterSnapshots:
             snapshots, dict(known.replicas) if known is not None else {}, self._lag_history, now_s
         )
         node_problems = [*storage_problems(statuses, utc_text), *space_problems(statuses), *node_key_problems(statuses)]
-        node_problems += link_problems(statuses)
+        node_problems += [*link_problems(statuses), *hung_disk_problems(statuses)]
         found = {"cluster": node_problems, **self._problems.read(now_s, problem_interval_s)}
         problems = {page: [_shortened(one) for one in some] for page, some in found.items()}
         seen = Observation(

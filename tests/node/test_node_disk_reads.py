@@ -9,7 +9,7 @@ from indexing_support import begin, check, feed_all, item, operation, put, updat
 from dynamo.records import encode_record, record_json
 from node.leader.admission import NodeWrites, WriteQueue
 from node.machine.entries import STREAM_ENTRY_VERSION
-from node.reads.disk_reads import BATCH_KEYS_MAX, GETS_WAITING_MAX, THREADS_MAX, DiskReads
+from node.reads.disk_reads import BATCH_KEYS_MAX, GETS_WAITING_MAX, MISSES_QUEUED_MAX, THREADS_MAX, DiskReads
 from node.sessions.router import RouterSession
 from node.storage.recent_loads import RecentLoads
 from replication.group import ReplicationSettings
@@ -114,7 +114,7 @@ def test_a_miss_takes_one_disk_read_and_delays_no_hit(asked):
 
 
 def test_a_read_that_outlasts_the_election_timeout_causes_no_election():
-    disks = SlowDisks(read_s=2.5)
+    disks = SlowDisks(read_s=0.9, election_timeout_min_s=0.2, election_timeout_max_s=0.35, heartbeat_s=0.04)
     term = disks.replica.group.term
     assert counter_in(disks.after_load(operation(GET_STRONG, KEYS[0]))) == 0
     assert disks.cluster.settle(1).host.group(1).term == term
@@ -144,12 +144,12 @@ def test_a_write_that_waits_too_long_is_refused_and_its_retry_is_a_hit():
 
 def test_a_write_that_waits_too_long_cannot_hide_behind_a_younger_one():
     queue, session = WriteQueue(10, NodeWrites(1 << 20)), RouterSession(lambda _: None)
-    for now, key in enumerate(KEYS[:2]):
+    for now, key in zip((0.0, 0.4), KEYS, strict=False):
         queue.add(session, counting(key))
-        queue.expire_waiting(float(now))
+        queue.expire_waiting(now)
         queue.park(queue.next_batch(), 0)
     queue.unpark_all()
-    assert [late for _, late, _ in queue.expire_waiting(1.1)] == [counting(KEYS[0])]
+    assert [late for _, late, _ in queue.expire_waiting(0.6)] == [counting(KEYS[0])]
 
 
 def test_an_acceptor_loads_the_slots_of_a_read_together():
@@ -273,6 +273,12 @@ def test_too_many_misses_are_refused_while_hits_are_served():
     numbers = disks.router.submit(*misses, operation(GET_EVENTUAL, "hot"))
     disks.cluster.run(FAST_S)
     assert [disks.router.statuses.get(number) for number in numbers[-3:]] == [None, OVERLOADED, OK]
+
+
+def test_requests_get_no_load_while_the_queue_is_full():
+    reads = DiskReads(pytest.fail, pytest.fail, lambda _: None, ManualClock().monotonic)
+    assert reads.try_load([Miss(Family.DATA, b"%d" % number) for number in range(MISSES_QUEUED_MAX)], pytest.fail)
+    assert not reads.try_load([Miss(Family.DATA, b"one more")], pytest.fail)
 
 
 def test_keys_share_a_thread_only_while_reads_are_fast():

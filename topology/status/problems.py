@@ -157,6 +157,13 @@ def link_problems(nodes: Iterable[data_pb2.NodeStatus]) -> Iterator[Problem]:
         yield Problem("detour", f"the link between {one} and {other} is down", f"requests pass through {via}")
 
 
+def hung_disk_problems(nodes: Iterable[data_pb2.NodeStatus]) -> Iterator[Problem]:
+    for node in nodes:
+        if node.hung_disk_operation:
+            detail = f"a {node.hung_disk_operation} has not completed, so the node gives up its leaderships"
+            yield Problem("hung disk", f"the disk of node {node.node_id} hangs", detail)
+
+
 def node_key_problems(nodes: Iterable[data_pb2.NodeStatus]) -> Iterator[Problem]:
     """Yield a problem for each node that cannot finish encrypting a table or rotating the root key."""
     for node in nodes:

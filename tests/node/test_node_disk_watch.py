@@ -1,0 +1,75 @@
+"""Telling a hung disk from a slow one, and from a paused process."""
+
+from __future__ import annotations
+
+import pytest
+
+from node.base.disk_watch import SLOW_FOR_S, DiskWatch
+from node.hosting.syncs import SYNC_STUCK_S
+from simulation.quiet import QuietCluster
+from simulation.table import TABLE_ID, to_item
+from wire import data_pb2
+
+pytestmark = pytest.mark.unit
+
+
+def run_operation(watch: DiskWatch, *, start: float, seconds: float) -> float | None:
+    """Poll during one operation, and return after how many seconds it counted as hung, if it did."""
+    number, hung_after_s = watch.started(start), None
+    for tick in range(1, int(seconds * 4) + 1):
+        waited_s = watch.poll(start + tick / 4)
+        if watch.is_hung and hung_after_s is None:
+            hung_after_s = waited_s
+    assert watch.ended(number, start + seconds) == seconds
+    assert (watch.poll(start + seconds), watch.is_hung) == (0.0, False)
+    return hung_after_s
+
+
+@pytest.mark.parametrize(
+    ("earlier_s", "idle_s", "hung_after_s"),
+    [
+        pytest.param(0.25, 0.0, 1.25, id="a fast disk gets one second"),
+        pytest.param(2.5, 0.0, 5.25, id="a slow disk gets twice its last duration"),
+        pytest.param(2.5, SLOW_FOR_S, 1.25, id="slowness is forgotten"),
+        pytest.param(5.0, 0.0, 1.25, id="an earlier hang does not count as slowness"),
+    ],
+)
+def test_the_timeout_depends_on_earlier_operations(earlier_s: float, idle_s: float, hung_after_s: float) -> None:
+    watch = DiskWatch("read", timeout_s=0.2)
+    run_operation(watch, start=100.0, seconds=earlier_s)
+    assert run_operation(watch, start=100.0 + earlier_s + idle_s, seconds=10.0) == hung_after_s
+
+
+def test_one_hung_operation_is_detected_while_others_complete() -> None:
+    watch = DiskWatch("read", timeout_s=1.0)
+    watch.started(100.0)
+    for now in (100.5, 101.0, 101.5):
+        watch.ended(watch.started(now), now)
+    assert (watch.poll(101.5), watch.is_hung) == (1.5, True)
+
+
+def test_time_in_which_the_process_was_paused_does_not_count() -> None:
+    watch = DiskWatch("sync", timeout_s=1.0)
+    watch.started(100.0)
+    assert [watch.poll(now) for now in (100.5, 160.5, 161.0)] == [0.5, 0.5, 1.0]
+    assert not watch.is_hung
+
+
+def test_a_node_that_was_paused_during_a_sync_keeps_running() -> None:
+    """Found by simulation, seed 300066 of 65f597d: a node paused for longer than SYNC_STUCK_S stopped itself."""
+    cluster = QuietCluster()
+    leader = cluster.leader(1)
+    machine = cluster.machines[leader.node_id]
+    machine.slow_syncs_until = cluster.world.now + 1.0
+    item = to_item("g1r0", "v")
+    write = data_pb2.Operation(
+        partition=1, kind=data_pb2.PUT, table_id=TABLE_ID, key=b"g1r0", item=item, request_id=b"r" * 16
+    )
+    cluster.fake_router(leader).submit(write)
+    watch = leader.host._turns.syncs.watch
+    cluster.world.run_until(cluster.world.now + 1.0, lambda: bool(watch.running))
+    assert watch.running
+    leader.pause(SYNC_STUCK_S + 1.0)
+    cluster.run(SYNC_STUCK_S + 2.0)
+    assert machine.process is leader
+    cluster.settle(1)

@@ -1,0 +1,231 @@
+"""A node whose disk hangs gives up its leaderships, and a slow disk does not (docs/decisions/0044). In virtual time."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from itertools import count, pairwise
+
+import pytest
+from indexing_support import item, operation, put
+from test_node_disk_reads import FAST_S, KEYS, STREAM, SlowDisks, counting, query
+
+from node.background.leaders import CHECK_INTERVAL_S, RETRY_S, LeaderDaemon
+from wire import data_pb2
+from wire.data_pb2 import GET_EVENTUAL, GET_STRONG, OK, OVERLOADED, UNAVAILABLE
+
+pytestmark = pytest.mark.unit
+
+STEP_S = 0.2
+DETECTED_S = 1.2
+_numbers = count()
+
+
+def slow_reads(machine, seconds):
+    machine.disk_read_s = (seconds, seconds)
+
+
+def slow_syncs(machine, seconds):
+    """Syncs take between 0.3 and 1.7 times the knob."""
+    machine.knobs = replace(machine.knobs, sync_s=seconds / 1.7)
+
+
+def hang_reads(machine):
+    machine.hang_reads()
+
+
+def hang_syncs(machine):
+    slow_syncs(machine, 3600.0)
+
+
+def keep_transferring(process, daemon):
+    daemon.transfer()
+    process.later(CHECK_INTERVAL_S, lambda: keep_transferring(process, daemon))
+
+
+def with_preferred_leader():
+    """Return fast disks, and nodes that transfer partition 1 back to its first leader whenever they can."""
+    disks = SlowDisks(read_s=0.001)
+    cluster, catalog = disks.cluster, disks.cluster.catalog
+    del catalog.partitions[:]
+    catalog.partitions.add(id=1, replicas=list(cluster.machines), preferred_leader=disks.leader.node_id)
+    catalog.version += 1
+    cluster.publish(catalog)
+    for process in map(cluster.process, cluster.machines):
+        keep_transferring(process, LeaderDaemon(process.host, process.machine.clock, catalog, lambda _peer: True))
+    return disks
+
+
+def longest_outage_s(cluster, seconds):
+    """Send the leader a write and a strong read of uncached items at every step. Return the longest gap in either."""
+    routers = {node_id: cluster.fake_router(cluster.process(node_id)) for node_id in cluster.machines}
+    served_at = {kind: [cluster.world.now] for kind in (data_pb2.UPDATE, GET_STRONG)}
+    for _ in range(round(seconds / STEP_S)):
+        sent = counting(f"new{next(_numbers)}"), operation(GET_STRONG, f"new{next(_numbers)}")
+        leaders = [node_id for node_id in routers if cluster.process(node_id).host.group(1).is_leader]
+        for node_id in leaders:
+            routers[node_id].submit(*sent)
+        cluster.run(STEP_S)
+        for request in sent:
+            if any(routers[node_id].statuses.get(request.id) == OK for node_id in leaders):
+                served_at[request.kind].append(cluster.world.now)
+    gaps = (pairwise([*times, cluster.world.now]) for times in served_at.values())
+    return round(max(end - start for of_kind in gaps for start, end in of_kind), 3)
+
+
+def term_of(cluster):
+    return max(cluster.process(node_id).host.group(1).term for node_id in cluster.machines)
+
+
+@pytest.mark.parametrize(("hang", "kind"), [(hang_reads, "read"), (hang_syncs, "sync")])
+def test_a_leader_whose_disk_hangs_is_replaced_once(hang, kind):
+    disks = with_preferred_leader()
+    term = term_of(disks.cluster)
+    hang(disks.leader.machine)
+    assert longest_outage_s(disks.cluster, 2.0) <= 1.4
+    assert longest_outage_s(disks.cluster, 2 * RETRY_S) == STEP_S, "a refused transfer pauses no writes"
+    assert disks.cluster.leader(1) is not disks.leader
+    assert (term_of(disks.cluster), disks.leader.host.hung_operation) == (term + 1, kind)
+
+
+def test_a_preferred_leader_that_refused_a_transfer_leads_again_once_its_reads_resume():
+    disks = with_preferred_leader()
+    disks.leader.machine.hang_reads()
+    longest_outage_s(disks.cluster, RETRY_S)
+    assert disks.cluster.leader(1).host.group(1).members.refused_transfer == {disks.leader.node_id}
+    disks.leader.machine.resume_reads()
+    disks.cluster.run(RETRY_S)
+    assert (disks.cluster.leader(1), disks.leader.host.hung_operation) == (disks.leader, None)
+
+
+def test_one_hung_read_on_an_idle_node_is_detected():
+    disks = SlowDisks(read_s=0.001)
+    disks.cluster.run(2.0)
+    assert disks.leader.host.quiescence.is_on
+    disks.leader.machine.hang_reads()
+    assert disks.results(operation(GET_STRONG, KEYS[0]), after_s=DETECTED_S)[0].status == OVERLOADED
+    assert not disks.leader.host.led_groups()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("slow_down", [slow_reads, slow_syncs])
+@pytest.mark.parametrize("slow_nodes", [1, 3])
+def test_slow_disks_cause_no_election(slow_down, slow_nodes):
+    """The disks get slower step by step, until their operations take much longer than the first timeout."""
+    disks = with_preferred_leader()
+    term = term_of(disks.cluster)
+    for seconds in (0.9, 1.4, 2.0):
+        for machine in disks.cluster.machines.values() if slow_nodes == 3 else [disks.leader.machine]:
+            slow_down(machine, seconds)
+        longest_outage_s(disks.cluster, 6.0)
+    assert term_of(disks.cluster) == term
+
+
+@pytest.mark.parametrize("slow_down", [slow_reads, pytest.param(slow_syncs, marks=pytest.mark.slow)])
+def test_disks_that_all_become_very_slow_at_once_do_not_keep_passing_the_leadership_around(slow_down):
+    disks = with_preferred_leader()
+    first_term = term_of(disks.cluster)
+    for machine in disks.cluster.machines.values():
+        slow_down(machine, 2.5)
+    longest_outage_s(disks.cluster, 12.0)
+    term = term_of(disks.cluster)
+    longest_outage_s(disks.cluster, 12.0)
+    assert term_of(disks.cluster) == term <= first_term + 3
+
+
+def with_hung_follower(disks, position=0):
+    """Return a follower whose disk is known to hang, and the other follower."""
+    followers = [disks.cluster.process(node_id) for node_id in disks.replica.group.members.other_voters]
+    hung = followers.pop(position)
+    hung.machine.hang_reads()
+    disks.cluster.fake_router(hung).submit(operation(GET_EVENTUAL, KEYS[0]))
+    disks.cluster.run(DETECTED_S)
+    return hung, followers[0]
+
+
+@pytest.mark.parametrize("position", [0, 1])
+def test_a_follower_whose_disk_hangs_leaves_the_election_to_the_other(position):
+    disks = SlowDisks(read_s=0.001)
+    _, healthy = with_hung_follower(disks, position)
+    term = term_of(disks.cluster)
+    disks.leader.machine.retire()
+    disks.cluster.run(2.0)
+    assert (disks.cluster.leader(1), healthy.host.group(1).term) == (healthy, term + 1)
+
+
+def test_a_follower_whose_disk_hangs_campaigns_if_only_it_has_the_whole_log():
+    disks = SlowDisks(read_s=0.001)
+    _, healthy = with_hung_follower(disks)
+    disks.cluster.network.silence(disks.leader.node_id, healthy.node_id)
+    assert disks.results(counting("hot"), after_s=0.3)[0].status == OK
+    disks.leader.machine.retire()
+    disks.cluster.run(3.0)
+    assert disks.cluster.settle(1) is healthy
+
+
+def test_a_transfer_that_one_follower_refuses_goes_to_the_other():
+    disks = SlowDisks(read_s=0.001)
+    _, healthy = with_hung_follower(disks)
+    disks.leader.host.start_transfer(1, None)
+    disks.cluster.run(FAST_S)
+    assert disks.cluster.leader(1) is healthy
+
+
+def test_parked_writes_expire_and_do_not_block_writes_to_cached_items():
+    disks = SlowDisks(read_s=3600.0, election_timeout_max_s=5.0)
+    disks.cluster.run(1.0)
+    # The harness allows 64 writes in flight.
+    parked = disks.results(*[counting(KEYS[number % 2]) for number in range(64)], after_s=0.55)
+    assert {result.status for result in parked} == {OVERLOADED}
+    assert disks.results(counting("hot"), after_s=FAST_S)[0].status == OK
+    assert disks.leader.host.memory.used_bytes == 0
+
+
+def test_eventual_reads_that_miss_are_refused_while_reads_hang_and_hits_are_served():
+    disks, scan = SlowDisks(read_s=3600.0), query()
+    scan.kind = data_pb2.RANGE_EVENTUAL
+    disks.cluster.fake_router(disks.leader).submit(operation(GET_EVENTUAL, KEYS[1]))
+    for waited_s in (DETECTED_S, FAST_S):
+        reads = operation(GET_EVENTUAL, KEYS[0]), scan, operation(GET_EVENTUAL, "hot")
+        assert [result.status for result in disks.results(*reads, after_s=waited_s)] == [OVERLOADED, OVERLOADED, OK]
+    assert [session.waiting_for_disk for session in disks.leader.host.sessions] == [0, 0]
+
+
+def with_backlog(entries):
+    """Return a cluster with a stream, and a follower that holds back `entries` because its reads hang."""
+    disks = SlowDisks(read_s=0.0)
+    disks.open_stream()
+    follower = disks.cluster.follower(1)
+    follower.machine.hang_reads()
+    for number in range(entries):
+        disks.router.submit(put(item(f"old{number}", n=1)))
+        disks.cluster.run(0.002)
+    disks.cluster.run(0.15)
+    return disks, follower
+
+
+def test_a_follower_that_holds_back_entries_for_a_hung_disk_serves_no_stream_reads():
+    disks, follower = with_backlog(entries=1)
+    disks.cluster.run(DETECTED_S)
+    router = disks.cluster.fake_router(follower)
+    (number,) = router.submit(data_pb2.Operation(kind=data_pb2.STREAM_READ, partition=1, table_id=STREAM))
+    disks.cluster.run(FAST_S)
+    assert router.statuses == {number: UNAVAILABLE}
+
+
+def test_a_new_leader_applies_the_entries_that_it_held_back_only_after_their_loads():
+    disks, follower = with_backlog(entries=20)
+    group = follower.host.group(1)
+    applied_index = group.applied_index
+    disks.leader.host.start_transfer(1, follower.node_id)
+    disks.cluster.run(0.2)
+    assert (group.is_leader, group.applied_index) == (True, applied_index)
+    follower.machine.resume_reads()
+    assert disks.cluster.settle(1) is follower
+
+
+def test_a_follower_with_a_long_backlog_refuses_a_transfer():
+    disks, follower = with_backlog(entries=300)
+    disks.leader.host.start_transfer(1, follower.node_id)
+    disks.cluster.run(FAST_S)
+    assert follower.host.hung_operation is None
+    assert disks.replica.group.members.refused_transfer == {follower.node_id}
