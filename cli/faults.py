@@ -230,6 +230,15 @@ def slow_disk(
     _inject_on_node(data, node, for_s, sync_delay_ms=ms)
 
 
+@fault.command("hang-reads")
+def hang_reads(node: NodeArgument, for_s: ForOption = DEFAULT_FOR_S, data: DataOption = DEFAULT_FOLDER) -> None:
+    """Make a node's disk reads hang, with nothing cached. The node then gives up its leaderships.
+
+    Example: trizone fault hang-reads n1
+    """
+    _inject_on_node(data, node, for_s, reads_hang=True)
+
+
 @fault.command("fail-sync")
 def fail_sync(node: NodeArgument, for_s: ForOption = DEFAULT_FOR_S, data: DataOption = DEFAULT_FOLDER) -> None:
     """Make a node's next disk sync fail. The node then stops, by design.

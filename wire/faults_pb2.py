@@ -24,31 +24,31 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x0c\x66\x61ults.proto\x12\ntrizone.v1\"\xc6\x01\n\tLinkFault\x12\x0c\n\x04peer\x18\x01 \x01(\t\x12\x0e\n\x06router\x18\x02 \x01(\t\x12-\n\tdirection\x18\x03 \x01(\x0e\x32\x1a.trizone.v1.FaultDirection\x12\x0b\n\x03\x63ut\x18\x04 \x01(\x08\x12\x12\n\nlatency_ms\x18\x05 \x01(\r\x12\x11\n\tjitter_ms\x18\x06 \x01(\r\x12\x14\n\x0closs_percent\x18\x07 \x01(\x01\x12\x13\n\x0b\x62ytes_per_s\x18\x08 \x01(\x04\x12\r\n\x05reset\x18\t \x01(\x08\"\xc8\x01\n\x0cMachineFault\x12\x15\n\rsync_delay_ms\x18\x01 \x01(\r\x12\x12\n\nsync_fails\x18\x02 \x01(\x08\x12\x11\n\tdisk_full\x18\x03 \x01(\x08\x12\x17\n\x0f\x63lock_offset_ms\x18\x04 \x01(\x12\x12\x17\n\x0f\x63lock_drift_ppm\x18\x05 \x01(\x11\x12\x10\n\x08stall_ms\x18\x06 \x01(\r\x12\x10\n\x08pause_ms\x18\x07 \x01(\r\x12\x0c\n\x04kill\x18\x08 \x01(\x08\x12\x16\n\x0e\x66ile_bytes_max\x18\t \x01(\x04\"\x84\x01\n\tFaultRule\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06ttl_ms\x18\x02 \x01(\r\x12%\n\x04link\x18\x03 \x01(\x0b\x32\x15.trizone.v1.LinkFaultH\x00\x12+\n\x07machine\x18\x04 \x01(\x0b\x32\x18.trizone.v1.MachineFaultH\x00\x42\x07\n\x05\x66\x61ult\"F\n\x10SetFaultsRequest\x12$\n\x05rules\x18\x01 \x03(\x0b\x32\x15.trizone.v1.FaultRule\x12\x0c\n\x04keep\x18\x02 \x01(\x08\"!\n\x12\x43learFaultsRequest\x12\x0b\n\x03ids\x18\x01 \x03(\t\"\x17\n\x15\x44\x65scribeFaultsRequest\"Q\n\x0b\x41\x63tiveFault\x12#\n\x04rule\x18\x01 \x01(\x0b\x32\x15.trizone.v1.FaultRule\x12\x0f\n\x07ms_left\x18\x02 \x01(\r\x12\x0c\n\x04text\x18\x03 \x01(\t\"G\n\x0b\x46\x61ultsReply\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\'\n\x06\x66\x61ults\x18\x02 \x03(\x0b\x32\x17.trizone.v1.ActiveFault*[\n\x0e\x46\x61ultDirection\x12\x18\n\x14\x46\x41ULT_DIRECTION_BOTH\x10\x00\x12\x16\n\x12\x46\x41ULT_DIRECTION_IN\x10\x01\x12\x17\n\x13\x46\x41ULT_DIRECTION_OUT\x10\x02\x32\xda\x01\n\x06\x46\x61ults\x12\x41\n\x08SetRules\x12\x1c.trizone.v1.SetFaultsRequest\x1a\x17.trizone.v1.FaultsReply\x12\x45\n\nClearRules\x12\x1e.trizone.v1.ClearFaultsRequest\x1a\x17.trizone.v1.FaultsReply\x12\x46\n\x08\x44\x65scribe\x12!.trizone.v1.DescribeFaultsRequest\x1a\x17.trizone.v1.FaultsReplyb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x0c\x66\x61ults.proto\x12\ntrizone.v1\"\xc6\x01\n\tLinkFault\x12\x0c\n\x04peer\x18\x01 \x01(\t\x12\x0e\n\x06router\x18\x02 \x01(\t\x12-\n\tdirection\x18\x03 \x01(\x0e\x32\x1a.trizone.v1.FaultDirection\x12\x0b\n\x03\x63ut\x18\x04 \x01(\x08\x12\x12\n\nlatency_ms\x18\x05 \x01(\r\x12\x11\n\tjitter_ms\x18\x06 \x01(\r\x12\x14\n\x0closs_percent\x18\x07 \x01(\x01\x12\x13\n\x0b\x62ytes_per_s\x18\x08 \x01(\x04\x12\r\n\x05reset\x18\t \x01(\x08\"\xdc\x01\n\x0cMachineFault\x12\x15\n\rsync_delay_ms\x18\x01 \x01(\r\x12\x12\n\nsync_fails\x18\x02 \x01(\x08\x12\x11\n\tdisk_full\x18\x03 \x01(\x08\x12\x17\n\x0f\x63lock_offset_ms\x18\x04 \x01(\x12\x12\x17\n\x0f\x63lock_drift_ppm\x18\x05 \x01(\x11\x12\x10\n\x08stall_ms\x18\x06 \x01(\r\x12\x10\n\x08pause_ms\x18\x07 \x01(\r\x12\x0c\n\x04kill\x18\x08 \x01(\x08\x12\x16\n\x0e\x66ile_bytes_max\x18\t \x01(\x04\x12\x12\n\nreads_hang\x18\n \x01(\x08\"\x84\x01\n\tFaultRule\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06ttl_ms\x18\x02 \x01(\r\x12%\n\x04link\x18\x03 \x01(\x0b\x32\x15.trizone.v1.LinkFaultH\x00\x12+\n\x07machine\x18\x04 \x01(\x0b\x32\x18.trizone.v1.MachineFaultH\x00\x42\x07\n\x05\x66\x61ult\"F\n\x10SetFaultsRequest\x12$\n\x05rules\x18\x01 \x03(\x0b\x32\x15.trizone.v1.FaultRule\x12\x0c\n\x04keep\x18\x02 \x01(\x08\"!\n\x12\x43learFaultsRequest\x12\x0b\n\x03ids\x18\x01 \x03(\t\"\x17\n\x15\x44\x65scribeFaultsRequest\"Q\n\x0b\x41\x63tiveFault\x12#\n\x04rule\x18\x01 \x01(\x0b\x32\x15.trizone.v1.FaultRule\x12\x0f\n\x07ms_left\x18\x02 \x01(\r\x12\x0c\n\x04text\x18\x03 \x01(\t\"G\n\x0b\x46\x61ultsReply\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\'\n\x06\x66\x61ults\x18\x02 \x03(\x0b\x32\x17.trizone.v1.ActiveFault*[\n\x0e\x46\x61ultDirection\x12\x18\n\x14\x46\x41ULT_DIRECTION_BOTH\x10\x00\x12\x16\n\x12\x46\x41ULT_DIRECTION_IN\x10\x01\x12\x17\n\x13\x46\x41ULT_DIRECTION_OUT\x10\x02\x32\xda\x01\n\x06\x46\x61ults\x12\x41\n\x08SetRules\x12\x1c.trizone.v1.SetFaultsRequest\x1a\x17.trizone.v1.FaultsReply\x12\x45\n\nClearRules\x12\x1e.trizone.v1.ClearFaultsRequest\x1a\x17.trizone.v1.FaultsReply\x12\x46\n\x08\x44\x65scribe\x12!.trizone.v1.DescribeFaultsRequest\x1a\x17.trizone.v1.FaultsReplyb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'faults_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_FAULTDIRECTION']._serialized_start=855
-  _globals['_FAULTDIRECTION']._serialized_end=946
+  _globals['_FAULTDIRECTION']._serialized_start=875
+  _globals['_FAULTDIRECTION']._serialized_end=966
   _globals['_LINKFAULT']._serialized_start=29
   _globals['_LINKFAULT']._serialized_end=227
   _globals['_MACHINEFAULT']._serialized_start=230
-  _globals['_MACHINEFAULT']._serialized_end=430
-  _globals['_FAULTRULE']._serialized_start=433
-  _globals['_FAULTRULE']._serialized_end=565
-  _globals['_SETFAULTSREQUEST']._serialized_start=567
-  _globals['_SETFAULTSREQUEST']._serialized_end=637
-  _globals['_CLEARFAULTSREQUEST']._serialized_start=639
-  _globals['_CLEARFAULTSREQUEST']._serialized_end=672
-  _globals['_DESCRIBEFAULTSREQUEST']._serialized_start=674
-  _globals['_DESCRIBEFAULTSREQUEST']._serialized_end=697
-  _globals['_ACTIVEFAULT']._serialized_start=699
-  _globals['_ACTIVEFAULT']._serialized_end=780
-  _globals['_FAULTSREPLY']._serialized_start=782
-  _globals['_FAULTSREPLY']._serialized_end=853
-  _globals['_FAULTS']._serialized_start=949
-  _globals['_FAULTS']._serialized_end=1167
+  _globals['_MACHINEFAULT']._serialized_end=450
+  _globals['_FAULTRULE']._serialized_start=453
+  _globals['_FAULTRULE']._serialized_end=585
+  _globals['_SETFAULTSREQUEST']._serialized_start=587
+  _globals['_SETFAULTSREQUEST']._serialized_end=657
+  _globals['_CLEARFAULTSREQUEST']._serialized_start=659
+  _globals['_CLEARFAULTSREQUEST']._serialized_end=692
+  _globals['_DESCRIBEFAULTSREQUEST']._serialized_start=694
+  _globals['_DESCRIBEFAULTSREQUEST']._serialized_end=717
+  _globals['_ACTIVEFAULT']._serialized_start=719
+  _globals['_ACTIVEFAULT']._serialized_end=800
+  _globals['_FAULTSREPLY']._serialized_start=802
+  _globals['_FAULTSREPLY']._serialized_end=873
+  _globals['_FAULTS']._serialized_start=969
+  _globals['_FAULTS']._serialized_end=1187
 # @@protoc_insertion_point(module_scope)

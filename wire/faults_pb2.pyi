@@ -39,7 +39,7 @@ class LinkFault(_message.Message):
     def __init__(self, peer: _Optional[str] = ..., router: _Optional[str] = ..., direction: _Optional[_Union[FaultDirection, str]] = ..., cut: bool = ..., latency_ms: _Optional[int] = ..., jitter_ms: _Optional[int] = ..., loss_percent: _Optional[float] = ..., bytes_per_s: _Optional[int] = ..., reset: bool = ...) -> None: ...
 
 class MachineFault(_message.Message):
-    __slots__ = ("sync_delay_ms", "sync_fails", "disk_full", "clock_offset_ms", "clock_drift_ppm", "stall_ms", "pause_ms", "kill", "file_bytes_max")
+    __slots__ = ("sync_delay_ms", "sync_fails", "disk_full", "clock_offset_ms", "clock_drift_ppm", "stall_ms", "pause_ms", "kill", "file_bytes_max", "reads_hang")
     SYNC_DELAY_MS_FIELD_NUMBER: _ClassVar[int]
     SYNC_FAILS_FIELD_NUMBER: _ClassVar[int]
     DISK_FULL_FIELD_NUMBER: _ClassVar[int]
@@ -49,6 +49,7 @@ class MachineFault(_message.Message):
     PAUSE_MS_FIELD_NUMBER: _ClassVar[int]
     KILL_FIELD_NUMBER: _ClassVar[int]
     FILE_BYTES_MAX_FIELD_NUMBER: _ClassVar[int]
+    READS_HANG_FIELD_NUMBER: _ClassVar[int]
     sync_delay_ms: int
     sync_fails: bool
     disk_full: bool
@@ -58,7 +59,8 @@ class MachineFault(_message.Message):
     pause_ms: int
     kill: bool
     file_bytes_max: int
-    def __init__(self, sync_delay_ms: _Optional[int] = ..., sync_fails: bool = ..., disk_full: bool = ..., clock_offset_ms: _Optional[int] = ..., clock_drift_ppm: _Optional[int] = ..., stall_ms: _Optional[int] = ..., pause_ms: _Optional[int] = ..., kill: bool = ..., file_bytes_max: _Optional[int] = ...) -> None: ...
+    reads_hang: bool
+    def __init__(self, sync_delay_ms: _Optional[int] = ..., sync_fails: bool = ..., disk_full: bool = ..., clock_offset_ms: _Optional[int] = ..., clock_drift_ppm: _Optional[int] = ..., stall_ms: _Optional[int] = ..., pause_ms: _Optional[int] = ..., kill: bool = ..., file_bytes_max: _Optional[int] = ..., reads_hang: bool = ...) -> None: ...
 
 class FaultRule(_message.Message):
     __slots__ = ("id", "ttl_ms", "link", "machine")

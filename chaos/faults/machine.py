@@ -59,6 +59,16 @@ class SlowSync(_MachineFault):
         return {"sync_delay_ms": round(self.ms.draw(arena.rng))}
 
 
+class HungReads(_MachineFault):
+    """Make the victims' disk reads hang, with nothing cached."""
+
+    fault: Literal["hung_reads"]
+
+    def effects(self, arena: Arena) -> dict[str, Any]:
+        del arena
+        return {"reads_hang": True}
+
+
 class ClockSkew(_MachineFault):
     """Shift the victims' wall clocks, and speed up or slow down the clocks that they use for timeouts."""
 

@@ -18,6 +18,7 @@ CLASSES: tuple[type[ChaosFault], ...] = (
     network.Reset,
     network.SlowLink,
     machine.SlowSync,
+    machine.HungReads,
     machine.SyncFailure,
     machine.InjectedDiskFull,
     machine.DiskFull,

@@ -45,7 +45,6 @@ class EncryptedStore(DecryptingReader):
     def __init__(self, inner: Store, keys: StoreKeys, cache_bytes: int = 1 << 20) -> None:
         super().__init__(inner, keys, cache_bytes)
         self._inner = inner
-        self._get_cached = inner.get_cached
         self._put = inner.put
         self._write_batch = inner.write_batch
         # The areas as they will be after the current batch. `_changed` names the areas that the batch changes.
@@ -65,7 +64,8 @@ class EncryptedStore(DecryptingReader):
 
     # ------------------------------------------------------------------ replication.ports.Store
     def get_cached(self, family: Family, key: bytes) -> bytes | None:
-        return self._get_with(self._get_cached, family, key)
+        # Not bound in advance, because fault injection replaces this method (node.faults.store).
+        return self._get_with(self._inner.get_cached, family, key)
 
     def scan_cached(self, family: Family, start: bytes, end: bytes, backward: bool) -> Pairs:
         if self.cipher is None:

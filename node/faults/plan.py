@@ -17,7 +17,7 @@ RULES_MAX = 256
 ID_CHARACTERS_MAX = 64
 TTL_MS_MAX = 600_000
 LATENCY_MS_MAX = 30_000
-# Longer than node.hosting.sync_watch.SYNC_STUCK_S, so that a hung disk can be tested too.
+# Longer than node.hosting.syncs.SYNC_STUCK_S, so that a hung disk can be tested too.
 SYNC_DELAY_MS_MAX = 60_000
 STALL_MS_MAX = 60_000
 PAUSE_MS_MAX = 60_000
@@ -48,6 +48,7 @@ class MachineEffects:
     sync_delay_s: float = 0.0
     sync_fails: bool = False
     disk_full: bool = False
+    reads_hang: bool = False
     # 0: no rule limits the size of files.
     file_bytes_max: int = 0
     clock_offset_ms: int = 0
@@ -131,6 +132,7 @@ class FaultPlan:
             sync_delay_s=sum(fault.sync_delay_ms for fault in faults) / 1000,
             sync_fails=any(fault.sync_fails for fault in faults),
             disk_full=any(fault.disk_full for fault in faults),
+            reads_hang=any(fault.reads_hang for fault in faults),
             file_bytes_max=min((fault.file_bytes_max for fault in faults if fault.file_bytes_max), default=0),
             clock_offset_ms=sum(fault.clock_offset_ms for fault in faults),
             clock_rate=1 + max(-CLOCK_DRIFT_PPM_MAX, min(CLOCK_DRIFT_PPM_MAX, drift_ppm)) / 1_000_000,
@@ -225,6 +227,8 @@ def _describe_machine(fault: pb.MachineFault) -> str:
         effects.append("the next sync fails")
     if fault.disk_full:
         effects.append("the disk is full")
+    if fault.reads_hang:
+        effects.append("disk reads hang")
     if fault.file_bytes_max:
         effects.append(f"files cannot grow beyond {fault.file_bytes_max} bytes")
     if fault.clock_offset_ms:

@@ -1,7 +1,7 @@
-"""A store wrapper whose writes and syncs fail or slow down according to the fault rules.
+"""A store wrapper whose writes, syncs and reads fail, slow down or hang according to the fault rules.
 
-Invariant: an injected failure raises an OSError like a real disk, so the node must stop. Reads go directly to the
-wrapped store and have no overhead.
+Invariant: an injected failure raises an OSError like a real disk, so the node must stop. Unless they hang, reads go
+directly to the wrapped store and have no overhead.
 """
 
 from __future__ import annotations
@@ -11,12 +11,22 @@ import os
 import threading
 
 from node.faults.plan import NO_MACHINE_EFFECTS, MachineEffects
-from replication.ports import Store
+from replication.ports import Family, Miss, NotCached, Pairs, Store
 from runtime.clock import Clock
 
 
 class InjectedError(OSError):
     """A disk error caused by a fault rule."""
+
+
+def _miss_key(family: Family, key: bytes) -> bytes | None:
+    raise NotCached([Miss(family, key)])
+
+
+def _miss_range(family: Family, start: bytes, end: bytes, backward: bool) -> Pairs:
+    if start < end:
+        raise NotCached([Miss(family, start, end, backward)])
+    return iter(())
 
 
 class FaultyStore:
@@ -33,7 +43,6 @@ class FaultyStore:
         self.scan_back = store.scan_back
         self.get_cached = store.get_cached
         self.scan_cached = store.scan_cached
-        self.load = store.load
         self.freeze = store.freeze
         self.put = store.put
         self.delete = store.delete
@@ -42,9 +51,18 @@ class FaultyStore:
 
     def change(self, effects: MachineEffects) -> None:
         """Apply new effects. A sync that is being delayed recomputes its remaining delay."""
+        # A small table is cached completely, so its requests would never notice that reads hang.
+        self.get_cached = _miss_key if effects.reads_hang else self._store.get_cached
+        self.scan_cached = _miss_range if effects.reads_hang else self._store.scan_cached
         with self._changed:
             self._effects = effects
             self._changed.notify_all()
+
+    def load(self, misses: list[Miss]) -> None:
+        """Load the misses, once no rule makes reads hang."""
+        with self._changed:
+            self._changed.wait_for(lambda: not self._effects.reads_hang)
+        self._store.load(misses)
 
     @property
     def is_full(self) -> bool:

@@ -121,7 +121,14 @@ def test_a_fault_of_processes_that_do_not_run_is_no_fault(stand: Stand, word: st
 
 
 @pytest.mark.parametrize(
-    ("word", "more"), [("slow_sync", {"ms": 50}), ("sync_failure", {}), ("disk_full", {}), ("damage", {"file": "sst"})]
+    ("word", "more"),
+    [
+        ("slow_sync", {"ms": 50}),
+        ("hung_reads", {}),
+        ("sync_failure", {}),
+        ("disk_full", {}),
+        ("damage", {"file": "sst"}),
+    ],
 )
 def test_a_fault_of_a_disk_has_no_router_as_its_victim(stand: Stand, word: str, more: dict[str, Any]) -> None:
     with pytest.raises(TargetError, match="applies only to nodes, not to r1"):

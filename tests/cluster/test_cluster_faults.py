@@ -69,6 +69,23 @@ def test_a_single_cut_link_costs_no_election(cluster: LocalCluster, clients: dic
     assert "fault on n1: one-way: to node n2: silence" in status
 
 
+@pytest.mark.usefixtures("clients")
+def test_a_node_whose_reads_hang_gives_up_its_leaderships_and_requests_succeed(cluster: LocalCluster) -> None:
+    victim = cluster.status().partitions[-1].leader
+    assert f"{victim}: disk reads hang" in run_on(cluster, "fault", "hang-reads", victim).out
+    for router in range(3):
+        client = cluster.dynamodb(router=router, retries=True)
+        for number in range(20):
+            assert "Item" in client.get_item(TableName=TABLE, Key={"pk": {"S": str(number)}}, ConsistentRead=True)
+        assert client.scan(TableName=TABLE)["Count"] >= 60
+    wait_until(
+        lambda: all(partition.leader != victim for partition in cluster.status().partitions),
+        timeout_s=HEAL_TIMEOUT_S,
+        what="the node leads nothing",
+    )
+    assert f"warning: the disk of node {victim} hangs: a read has not completed" in run_on(cluster, "status").out
+
+
 def majority_status(cluster: LocalCluster, router: int) -> int:
     with cluster.http(router) as http:
         http.send(b"GET /majority HTTP/1.1\r\nHost: trizone\r\n\r\n")

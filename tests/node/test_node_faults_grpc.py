@@ -17,15 +17,21 @@ import pytest
 from stream_servers import SERVER_OPTIONS
 
 from local.clients.faults import IN, OUT, FaultClient, FaultError, link_rule, machine_rule
+from node.encryption.keys import StoreKeys
+from node.encryption.store import EncryptedStore
 from node.faults.injector import FaultInjector
 from node.faults.service import FaultService
 from node.storage.in_memory import MemoryStore
+from node.storage.recent_loads import RecentLoads
 from replication.messages import Kind, Message
+from replication.ports import Family, Miss, NotCached
 from replication.transport.grpc import PeerLink, PeerService
 from replication.transport.shaping import KEEPALIVE_S
 from runtime.clock import block_thread
 from runtime.fault_token import MissingFaultToken, read_token
 from runtime.pacing import Pacer
+from runtime.root_key import RootKey
+from runtime.secret_files import MemorySecretFile
 from testbed.harness.waiting import wait_until
 from wire import data_pb2, replication_pb2, services
 from wire.http2.server import PipeServer
@@ -393,6 +399,27 @@ def test_the_service_is_absent_without_fault_injection() -> None:
 
         await asyncio.to_thread(ask)
         await server.stop(grace=None)
+
+    run(scenario)
+
+
+def test_hung_reads_miss_the_cache_and_load_only_when_their_rule_ends() -> None:
+    async def scenario() -> None:
+        disk = MemoryStore()
+        injector = FaultInjector("n1", disk, random.Random(7))
+        disk.cached = RecentLoads(lambda: 0)
+        disk.load([Miss(Family.DATA, b"a"), Miss(Family.DATA, b"a", b"b")])
+        store = EncryptedStore(
+            injector.store, StoreKeys(MemorySecretFile(), RootKey(MemorySecretFile(), random.randbytes))
+        )
+        injector.set([machine_rule(for_s=0.1, reads_hang=True)], keep=False)
+        with pytest.raises(NotCached):
+            store.scan_cached(Family.DATA, b"a", b"b", backward=False)
+        with pytest.raises(NotCached) as missed:
+            store.get_cached(Family.DATA, b"a")
+        await asyncio.to_thread(store.load, missed.value.misses)
+        assert injector.texts() == []
+        assert store.get_cached(Family.DATA, b"a") is None
 
     run(scenario)
 

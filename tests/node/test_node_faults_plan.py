@@ -130,6 +130,7 @@ def test_machine_effects_add_up() -> None:
             link_rule(for_s=1, peer="n2", bytes_per_s=9, reset=True),
             "to and from node n2: streams reset, at most 9 bytes/s",
         ),
+        (machine_rule(for_s=1, reads_hang=True), "disk reads hang"),
         (machine_rule(for_s=1, sync_delay_ms=9, sync_fails=True), "every sync takes 9 ms longer, the next sync fails"),
         (machine_rule(for_s=1, pause_ms=9, kill=True), "the process was stopped for 9 ms, the process kills itself"),
         (machine_rule(for_s=1, clock_offset_ms=-5), "the wall clock is -5 ms off"),
