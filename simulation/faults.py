@@ -78,6 +78,7 @@ class Faults:
             Fault.SLOW_LINK: self._slow_link,
             Fault.SLOW_SYNC: self._slow_sync,
             Fault.FAILED_SYNC: self._fail_sync,
+            Fault.HUNG_READS: self._hang_reads,
             Fault.TRANSFER: self._transfer,
             Fault.SILENCE: self._silence,
             Fault.LOSSY_LINK: self._lossy_link,
@@ -192,6 +193,7 @@ class Faults:
             machine.free_bytes = machine.disk_bytes
             machine.slow_syncs_until = 0.0
             machine.next_sync_fails = False
+            machine.resume_reads()
             machine.store.is_full = False
             if machine.process is not None:
                 machine.process.end_pause()
@@ -300,6 +302,17 @@ class Faults:
     def _fail_sync(self) -> None:
         victim = self._victim()
         victim.next_sync_fails = victim.process is not None
+
+    def _hang_reads(self) -> None:
+        machine = self._victim()
+        machine.hang_reads()
+
+        def resume() -> None:
+            # Once the faults have stopped, only a machine of the faulty minority still hangs, and it must stay so.
+            if not self._is_stopped:
+                machine.resume_reads()
+
+        self._world.at(self._seconds(0.5, 5.0), resume)
 
     def _fill_disk(self) -> None:
         machine = self._victim()

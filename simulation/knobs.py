@@ -34,6 +34,7 @@ class Fault(enum.Enum):
     SLOW_LINK = "slow_link"
     SLOW_SYNC = "slow_sync"
     FAILED_SYNC = "failed_sync"
+    HUNG_READS = "hung_reads"  # nothing is cached, and no disk read completes
     TRANSFER = "transfer"
     SILENCE = "silence"  # an availability zone can receive but not send, or the reverse
     LOSSY_LINK = "lossy_link"  # packet loss under TCP: later data waits for the retransmission
@@ -238,8 +239,8 @@ _SMALL = IndexLimits(step_items_max=3, batch_records_max=4, backfill_outbox_reco
 _SMALLEST = IndexLimits(step_items_max=1, batch_records_max=2, backfill_outbox_records_max=3)
 
 
-# The faults that any seed may draw. MOVE is added separately, because it needs more than three machines.
-_GENERAL_FAULTS = [fault for fault in Fault if fault not in (Fault.MOVE, Fault.LOST_MACHINE)]
+# The faults that any seed may draw. MOVE needs more than three machines, and HUNG_READS needs cache misses.
+_GENERAL_FAULTS = [fault for fault in Fault if fault not in (Fault.MOVE, Fault.LOST_MACHINE, Fault.HUNG_READS)]
 _MOVE_PROBABILITY = 0.75
 
 # Two thirds of the seeds have three machines that each hold every partition, which is the cheapest to run. The others
@@ -419,8 +420,14 @@ def with_expiry(drawn: Knobs, randomness: random.Random) -> Knobs:
 
 def with_operators(drawn: Knobs, seed: int, splits: bool | None = None) -> Knobs:
     """Add the seed's node changes, encryption, splits and cache misses to `drawn`."""
-    drawn = replace(drawn, cache_misses=cache_misses_of(seed))
+    drawn = with_cache_misses(drawn, seed)
     return with_splits(with_encryption(with_node_changes(drawn, seed), seed), seed, splits)
+
+
+def with_cache_misses(drawn: Knobs, seed: int) -> Knobs:
+    misses = cache_misses_of(seed)
+    hung_reads = (Fault.HUNG_READS,) if drawn.faults and misses and misses.may_hang else ()
+    return replace(drawn, cache_misses=misses, faults=(*drawn.faults, *hung_reads))
 
 
 def with_encryption(drawn: Knobs, seed: int) -> Knobs:

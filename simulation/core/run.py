@@ -5,18 +5,16 @@ Invariant: after the faults, every group serves again unless docs/decisions/0012
 
 from __future__ import annotations
 
-from dataclasses import replace
 from functools import partial
 
 from simulation.cluster import Cluster
 from simulation.core.clients import KEYS, CoreClients
 from simulation.core.plan import draw_core_knobs
-from simulation.disks.cache_misses import cache_misses_of
 from simulation.disks.contents import DiskContents
 from simulation.disks.recoverable import groups_on, has_voter_before_split, may_stop, misses_a_move
 from simulation.encryption.core import encrypt_all
 from simulation.faults import Faults
-from simulation.knobs import Encryption
+from simulation.knobs import Encryption, with_cache_misses
 from simulation.liveness.majority import progress_bound_s
 from simulation.report import Report, new_report
 from simulation.situations import GROUP_STOPPED
@@ -54,7 +52,7 @@ def _with_table(founding: pb.Catalog) -> pb.Catalog:
 class CoreRun:
     def __init__(self, seed: int, trace: Trace | None = None, *, splits: bool | None = None) -> None:
         self.world = world = World(seed, trace)
-        self.knobs = replace(draw_core_knobs(world.random_stream("knobs"), splits), cache_misses=cache_misses_of(seed))
+        self.knobs = with_cache_misses(draw_core_knobs(world.random_stream("knobs"), splits), seed)
         self.cluster = Cluster(world, self.knobs)
         self.cluster.founding = _with_table(self.cluster.founding)
         self.faults = Faults(self.cluster)

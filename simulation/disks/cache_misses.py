@@ -7,10 +7,12 @@ from typing import NamedTuple
 
 
 class CacheMisses(NamedTuple):
-    """The longest time that a disk read takes, and how long its rows stay cached at most."""
+    """The longest time that a read of a working disk takes, and how long its rows stay cached at most."""
 
     read_s: float
     cached_ms: int
+    # Whether one of the faults is that reads hang.
+    may_hang: bool = False
 
 
 def cache_misses_of(seed: int) -> CacheMisses | None:
@@ -19,4 +21,4 @@ def cache_misses_of(seed: int) -> CacheMisses | None:
     if draw.random() >= 1 / 3:
         return None
     read_s = draw.choice((0.002, 0.02, 0.1))
-    return CacheMisses(read_s, int(read_s * draw.choice((20_000, 100_000))))
+    return CacheMisses(read_s, int(read_s * draw.choice((20_000, 100_000))), may_hang=draw.random() < 0.5)

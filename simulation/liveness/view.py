@@ -129,4 +129,13 @@ class ClusterSnapshot:
         return {name for name, process in ran.items() if self._has_working_disk(process.machine)}
 
     def _has_working_disk(self, machine: Machine) -> bool:
-        return not machine.store.is_full and machine.slow_syncs_until < self._since_s
+        return not (machine.store.is_full or self._has_hung_reads(machine)) and machine.slow_syncs_until < self._since_s
+
+    def _has_hung_reads(self, machine: Machine) -> bool:
+        """Whether hung reads excuse a machine's jobs. They do not while it leads a group, which it must give up.
+
+        The exception is the known limit "Two hung disks".
+        """
+        is_leading = any(leader.machine is machine for leader in self.leaders.values())
+        hung_count = sum(other.are_reads_hung for other in self.cluster.machines.values())
+        return machine.are_reads_hung and (not is_leading or hung_count > 1)
