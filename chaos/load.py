@@ -36,6 +36,7 @@ from chaos.workloads.regions import Regions
 from chaos.workloads.registers import Registers
 from chaos.workloads.sets import Sets
 from chaos.workloads.streams import Streams
+from chaos.workloads.tables import Tables
 from chaos.workloads.transfers import Transfers
 from router.http.authorization import DEFAULT_REGION
 from testbed.harness.connection import Pool
@@ -199,6 +200,8 @@ def make_workloads(spec: WorkloadSpec, session: Session, zones: dict[str, str], 
             made.append(Backups(session, transfers, **dict(spec.backups)))
     if spec.streams is not None:
         made.append(Streams(session, seed=seed, **dict(spec.streams)))
+    if spec.tables is not None:
+        made.append(Tables(session, **dict(spec.tables)))
     if spec.probes is not None:
         made.append(Probes(session, **dict(spec.probes)))
     if spec.hot is not None:

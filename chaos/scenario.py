@@ -90,6 +90,12 @@ class StreamsSpec(Section):
     think_ms: ThinkMs = 20
 
 
+class TablesSpec(Section):
+    """Creates, fills and deletes tables with a global index. `step_ms` is the time allowed for each of these steps."""
+
+    step_ms: Annotated[float, Field(gt=0, le=600_000)] = 10_000
+
+
 class RegionsSpec(Section):
     """One cluster per region and a global table. `clients` is the number of writers in each region."""
 
@@ -148,6 +154,7 @@ class WorkloadSpec(Section):
     transfers: TransfersSpec | None = None
     backups: BackupsSpec | None = None
     streams: StreamsSpec | None = None
+    tables: TablesSpec | None = None
     regions: RegionsSpec | None = None
     everything: EverythingSpec | None = None
     encryption: EncryptionSpec | None = None

@@ -1,7 +1,7 @@
 name: router-cut-from-leader
 about: >-
-  One router cannot reach the leader of partition 3. All other links work, so there must be no elections, and requests
-  through the other routers must succeed.
+  One router cannot reach the leader of partition 3. All other links work, so there must be no elections. The router
+  takes a detour through another node, so no request may fail.
 seconds: 22
 workload:
   registers: {}
@@ -18,5 +18,6 @@ faults:
     for: 10
 expect:
   elections: 0
+  failed_requests: 0
   write_gap_ms: {max: 3000}
   eventual_gap_ms: {max: 3000}

@@ -19,7 +19,7 @@ pytestmark = [
     pytest.mark.skipif(sys.platform != "linux", reason="only Linux has all of 127.0.0.0/8"),
 ]
 
-RELEASED_FORMATS = (5, 11, 14)
+RELEASED_FORMATS = (5, 11, 14, 16)
 # The oldest format is upgraded the furthest, so `make test` opens it.
 CASES = [pytest.param(RELEASED_FORMATS[0], marks=pytest.mark.fast), *RELEASED_FORMATS[1:]]
 

@@ -21,7 +21,7 @@ from wire.levels import LEVEL, storage_format
 
 ROOT = HERE.parents[1]
 # The released versions; the first has no levels. A source archive or a shallow clone has neither.
-FIRST, LATEST = "469a5f8", "df8d258"
+FIRST, SECOND, LATEST = "469a5f8", "df8d258", "cb13f61f"
 TABLE = "counters"
 # Without a pause, the load takes a whole core from the processes that are being restarted.
 PAUSE_S = 0.02
@@ -35,7 +35,7 @@ NEW_COMMANDS = (
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 
 
-@pytest.fixture(scope="module", params=(FIRST, LATEST))
+@pytest.fixture(scope="module", params=(FIRST, SECOND, LATEST))
 def earlier(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The program of a version before, in a folder of its own."""
     packed = subprocess.run(["git", "archive", request.param], cwd=ROOT, capture_output=True, check=False)
@@ -51,7 +51,15 @@ def earlier(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
 def earlier_trizone(program: Path, data: Path, *words: str) -> str:
     """A command of the version before, which starts processes of that version."""
     done = subprocess.run(
-        [sys.executable, "-P", "-m", "tools.cli", *words, "--data", str(data)],
+        [
+            sys.executable,
+            "-P",
+            "-m",
+            "cli.main" if program.name == LATEST else "tools.cli",
+            *words,
+            "--data",
+            str(data),
+        ],
         cwd=program,
         env={**os.environ, "PYTHONPATH": str(program), "PYTHONDONTWRITEBYTECODE": ""},
         capture_output=True,
@@ -101,7 +109,7 @@ def expect_refusals_of_first(client: Any, data: Path, items: list[Any]) -> None:
             run_in_process(data, *command)
 
 
-def expect_refusals_of_latest(client: Any, _data: Path, items: list[Any]) -> None:
+def expect_refusals_of_second(client: Any, _data: Path, items: list[Any]) -> None:
     """What that version had keeps working. Its workers would ignore the encryption of an export."""
     client.transact_write_items(TransactItems=items)
     recovery = {"PointInTimeRecoveryEnabled": True}
@@ -109,6 +117,13 @@ def expect_refusals_of_latest(client: Any, _data: Path, items: list[Any]) -> Non
     arn = client.describe_table(TableName=TABLE)["Table"]["TableArn"]
     with pytest.raises(ClientError, match="`trizone upgrade finish`"):
         client.export_table_to_point_in_time(TableArn=arn, S3Bucket="exports", S3SseAlgorithm="AES256")
+
+
+def expect_refusals_of_new_nodes_and_splits(data: Path) -> None:
+    with pytest.raises(AssertionError, match=r"next: trizone upgrade finish"):
+        run_in_process(data, "node", "add")
+    with pytest.raises(AssertionError, match=r"until the cluster's upgrade is finished\s+next: trizone upgrade fin"):
+        run_in_process(data, "partition", "split", "1")
 
 
 def split_and_scan(client: Any, data: Path) -> None:
@@ -153,20 +168,16 @@ def test_a_cluster_of_the_version_before_is_upgraded_under_load(earlier: Path, t
         assert "every process runs this version" in said
         assert answered - {None} == {200}
         items = [{"Put": {"TableName": TABLE, "Item": {"pk": {"S": name}}}} for name in ("one", "two", "three")]
-        (expect_refusals_of_first if earlier.name == FIRST else expect_refusals_of_latest)(client, data, items)
-        with pytest.raises(AssertionError, match=r"next: trizone upgrade finish"):
-            run_in_process(data, "node", "add")
-        with pytest.raises(
-            AssertionError, match=r"until the cluster's upgrade is finished\s+next: trizone upgrade fin"
-        ):
-            run_in_process(data, "partition", "split", "1")
+        if earlier.name != LATEST:
+            (expect_refusals_of_first if earlier.name == FIRST else expect_refusals_of_second)(client, data, items)
+            expect_refusals_of_new_nodes_and_splits(data)
         assert "is at level" in run_in_process(data, "upgrade", "finish")
         run_in_process(data, "stop", "n3")
         with pytest.raises(AssertionError, match=f"storage format {storage_format(LEVEL)}"):
             earlier_trizone(earlier, data, "start", "n3")
         trizone(data, "start", "n3")
         client.transact_write_items(TransactItems=items)
-        if earlier.name == LATEST:
+        if earlier.name == SECOND:
             split_and_scan(client, data)
             assert "node n4 has joined" in trizone(data, "node", "add")
             assert json.loads(run_in_process(data, "node", "list", "--json"))["nodes"][3]["replicas"] > 0
