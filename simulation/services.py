@@ -90,7 +90,7 @@ class NodeServices:
             return {one: Size(memtable_bytes=machine.knobs.automatic_split_bytes + 1) for one in shares if is_growing()}
 
         disk = Disk(sizes, host.space.spare_bytes)
-        relay = NodeRelay(host, founding.cluster_id, clock, pipes.open_channel(process), tasks)
+        relay = NodeRelay(host, founding.cluster_id, process.directories, clock, pipes.open_channel(process), tasks)
         tables = LateTableDaemon(host, clock, upkeep, relay.detours, pipes.open_channel(process), disk=disk)
         tables.held_reports = held_reports
         replicas = ReplicaDaemon(host, clock, lambda: tables.confirmed_at, tables.changed)

@@ -88,8 +88,13 @@ class Detours:
                 self._set(target, via)
 
     async def _follow(self, target: str) -> None:
+        failures = 0
         while True:
-            self._set(target, await self._choose(target) if target in self._addresses() else "")
+            via = await self._choose(target)
+            failures = failures + 1 if via is None else 0
+            # A busy machine can make every probe of one round late, which should not end a detour.
+            if failures != 1:
+                self._set(target, via or "")
             await asyncio.sleep(RECHECK_S)
             if target not in self.via:
                 break
@@ -104,18 +109,18 @@ class Detours:
         if via:
             self.via[target] = via
 
-    async def _choose(self, target: str) -> str:
-        """Return the node through which to reach `target`, or "" for the direct link.
+    async def _choose(self, target: str) -> str | None:
+        """Return the node through which to reach `target`, "" for the direct link, or None if no detour was found.
 
         The direct link is probed last. Otherwise a node that was only paused or restarting would get a detour.
         """
-        via = self.via.get(target, "")
-        if not via or not await self._probe(target, via):
-            others = [node_id for node_id in self._neighbors() if node_id not in (target, via, *self.via)]
-            attempt = self._attempts[target] = self._attempts.get(target, -1) + 1
-            if others and await self._probe(target, other := others[attempt % len(others)]):
-                via = other
-        return via if via and not await self._probe(target, target) else ""
+        current = self.via.get(target, "")
+        others = [node_id for node_id in self._neighbors() if node_id not in (target, current, *self.via)]
+        attempt = self._attempts[target] = self._attempts.get(target, -1) + 1
+        for via in (current, others[attempt % len(others)] if others else ""):
+            if via and await self._probe(target, via):
+                return "" if await self._probe(target, target) else via
+        return None
 
     async def _probe(self, target: str, first_hop: str) -> bool:
         with suppress(*BROKEN):

@@ -104,11 +104,20 @@ class PeerAck(_message.Message):
     def __init__(self, accepted: bool = ..., reason: _Optional[str] = ..., epoch: _Optional[int] = ..., level: _Optional[int] = ...) -> None: ...
 
 class PartitionFrame(_message.Message):
-    __slots__ = ("sender", "messages", "via")
+    __slots__ = ("sender", "messages", "via", "first_directories")
+    class FirstDirectoriesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
     SENDER_FIELD_NUMBER: _ClassVar[int]
     MESSAGES_FIELD_NUMBER: _ClassVar[int]
     VIA_FIELD_NUMBER: _ClassVar[int]
+    FIRST_DIRECTORIES_FIELD_NUMBER: _ClassVar[int]
     sender: str
     messages: _containers.RepeatedCompositeFieldContainer[RaftMessage]
     via: str
-    def __init__(self, sender: _Optional[str] = ..., messages: _Optional[_Iterable[_Union[RaftMessage, _Mapping]]] = ..., via: _Optional[str] = ...) -> None: ...
+    first_directories: _containers.ScalarMap[str, int]
+    def __init__(self, sender: _Optional[str] = ..., messages: _Optional[_Iterable[_Union[RaftMessage, _Mapping]]] = ..., via: _Optional[str] = ..., first_directories: _Optional[_Mapping[str, int]] = ...) -> None: ...

@@ -237,7 +237,7 @@ class NodeProcess:
         return TableDaemon(host, clock, upkeep, detours, open_channel, self.faults.links.dial_report, disk=disk)
 
     def _create_relay(self) -> NodeRelay:
-        parts = self.host, self.start.cluster_id, self._clock, self._open_channel, self._tasks
+        parts = self.host, self.start.cluster_id, self._directories, self._clock, self._open_channel, self._tasks
         return NodeRelay(*parts) if self.faults is None else NodeRelay(*parts, self.faults.links.dial_relay)
 
     def _follow_directory(self) -> None:

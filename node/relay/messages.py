@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from node.hosting.host import NodeHost
+from node.membership.founding import FirstDirectories
 from runtime.tasks import TaskOwner
 from wire import partition_messages, services
 from wire.detours import BROKEN, PROBE_S, DetourChannel, Detours
@@ -28,9 +29,17 @@ _REQUESTS: Final = frozenset((PartitionKind.FEED, PartitionKind.OPERATION, Parti
 
 
 class MessageRelay:
-    def __init__(self, host: NodeHost, detours: Detours, monotonic: Callable[[], float], tasks: TaskOwner) -> None:
+    def __init__(
+        self,
+        host: NodeHost,
+        detours: Detours,
+        directories: FirstDirectories,
+        monotonic: Callable[[], float],
+        tasks: TaskOwner,
+    ) -> None:
         self._host = host
         self._detours = detours
+        self._directories = directories
         self._monotonic = monotonic
         self._tasks = tasks
         # Tasks are started through this, because a simulated node's turns run outside of its event loop.
@@ -69,13 +78,15 @@ class MessageRelay:
         while (frame := self._queued[target][0]).messages:
             self._queued[target] = PartitionFrame(), 0
             frame.sender, frame.via = self._host.settings.node_id, self._detours.via.get(target, "")
+            frame.first_directories.update(self._directories.ids)
             with suppress(*BROKEN):
                 await self._calls[target](frame, timeout=_SEND_TIMEOUT_S)
         del self._queued[target]
 
     async def receive(self, frame: PartitionFrame, _context: Any) -> PeerAck:
-        """Deliver the messages that another node has sent by a detour."""
-        if frame.sender not in self._host.directory.peers:
+        """Deliver the messages that another node has sent by a detour, unless a direct stream would refuse it."""
+        is_peer = frame.sender in self._host.directory.peers
+        if not is_peer or self._directories.compare(frame.sender, frame.first_directories):
             return PeerAck(accepted=False)
         if frame.via:
             self._detours.adopt(frame.sender, frame.via)

@@ -8,6 +8,7 @@ from typing import Any
 import grpc.aio
 
 from node.hosting.host import NodeHost
+from node.membership.founding import FirstDirectories
 from node.relay.messages import MessageRelay
 from node.relay.service import RelayService
 from runtime.clock import Clock
@@ -24,6 +25,7 @@ class NodeRelay:
         self,
         host: NodeHost,
         cluster_id: str,
+        directories: FirstDirectories,
         clock: Clock,
         open_channel: Callable[[str], grpc.aio.Channel | UnaryChannel],
         tasks: TaskOwner,
@@ -41,7 +43,7 @@ class NodeRelay:
             tasks=tasks,
             shape=shape,
         )
-        self._messages = MessageRelay(host, self.detours, clock.monotonic, tasks)
+        self._messages = MessageRelay(host, self.detours, directories, clock.monotonic, tasks)
         self._service = RelayService(node_id, cluster_id, self.detours)
 
     def handlers(

@@ -242,10 +242,9 @@ class Dispatcher:
         for node_id in unresponsive:
             detours.suspect(node_id)
         for node_id, link in self._links.items():
-            # A stream that still works is not interrupted while that would leave the outcome of a write unknown.
-            if link.via != detours.via.get(node_id, "") and (
-                node_id in unresponsive or self.state.can_reconnect(node_id)
-            ):
+            via = detours.via.get(node_id, "")
+            # A stream that may still work is not interrupted while that would leave the outcome of a write unknown.
+            if link.via != via and ((via and node_id in unresponsive) or self.state.can_reconnect(node_id)):
                 link.reconnect()
 
     def _end_idleness(self) -> None:

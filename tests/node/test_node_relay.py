@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+import socket
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
@@ -14,8 +15,9 @@ from node.relay.service import RelayService
 from node.storage.in_memory import MemoryStore
 from runtime.tasks import TaskOwner
 from topology.status.problems import link_problems
+from topology.status.readiness import router_ids
 from wire import services
-from wire.data_pb2 import NodeFrame, NodeStatus, RelayFrame, RelayHello, RouterFrame
+from wire.data_pb2 import NodeFrame, NodeStatus, RelayFrame, RelayHello, RouterFrame, RouterVersion
 from wire.detours import DetourChannel, Detours
 from wire.http2.server import PipeServer
 from wire.http2.unary import UnaryChannel
@@ -147,6 +149,24 @@ def test_no_detour_is_used_until_every_process_supports_it():
             assert not [task for task in asyncio.all_tasks() if task.get_name().startswith("detour:")]
 
     asyncio.run(scenario())
+
+
+def test_closing_a_channel_fails_a_call_that_is_connecting_instead_of_cancelling_its_task():
+    async def scenario():
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            channel = UnaryChannel(f"127.0.0.1:{listener.getsockname()[1]}")
+            write = asyncio.ensure_future(services.data_pipe(channel).write(RouterFrame()))
+            await asyncio.sleep(0)
+            await channel.close()
+            with pytest.raises(grpc.aio.AioRpcError, match="the channel was closed"):
+                await write
+
+    asyncio.run(scenario())
+
+
+def test_a_router_that_takes_a_detour_does_not_count_for_readiness():
+    routers = [RouterVersion(router_id="r1"), RouterVersion(router_id="r2")]
+    assert router_ids(NodeStatus(routers=routers, detours={"r1": "n3"})) == {"r2"}
 
 
 def test_the_status_names_each_cut_link_once():

@@ -8,6 +8,7 @@ from scripted_cluster import ScriptedCluster
 from node.monitoring.transaction_report import open_votes
 from simulation.client import _key_and_partition
 from simulation.workloads.base import key_schema, table_shape
+from simulation.world import Violation
 from topology.placement.nodes import held_by
 from topology.settings.cluster import MembershipSettings
 
@@ -113,6 +114,25 @@ def test_a_router_finds_another_detour_when_the_relaying_node_dies(start):
     cluster.machines[relay].retire()
     cluster.request("PutItem", TableName="Notes", Item=key)
     assert detours_of(cluster, "r2")[leader] != relay
+
+
+def test_a_detour_ends_when_its_target_dies(start):
+    cluster = start()
+    cluster.pipes.cut("r2", "n1", math.inf)
+    cluster.request("PutItem", TableName="Notes", Item=key_in(cluster, 1))
+    assert "n1" in detours_of(cluster, "r2")
+    cluster.machines["n1"].retire()
+    cluster.poll_until(lambda: not detours_of(cluster, "r2"))
+
+
+def test_a_node_with_another_first_directory_stops_when_it_meets_a_peer_by_a_detour(start):
+    cluster = start()
+    cluster.cut("n1", "n2")
+    cluster.machines["n1"].process.directories.ids["n1"] += 1
+    for number in range(20):
+        cluster.request("PutItem", TableName="Notes", Item={"k": {"S": f"k{number}"}, "v": {"S": f"v{number}"}})
+    with pytest.raises(Violation, match=r"n1 exited .* another data directory, which node n2 remembers"):
+        cluster.run_for(10.0)
 
 
 def test_a_node_that_was_only_paused_gets_no_detour(start):

@@ -17,8 +17,8 @@ LAG_ENTRIES_MAX: Final = 500
 
 
 def router_ids(status: NodeStatus) -> set[str]:
-    """The routers and cache nodes that are connected to a node."""
-    return {router.router_id for router in status.routers}
+    """The routers and cache nodes that are connected to a node directly. A detour depends on another node."""
+    return {router.router_id for router in status.routers if router.router_id not in status.detours}
 
 
 def reasons_not_ready(own: NodeStatus, peers: Sequence[NodeStatus]) -> Iterator[str]:

@@ -80,8 +80,12 @@ class PipeChannel:
         """Return the connection, waiting for it to be established. Raises OSError."""
         if self._connecting is None:
             self._connecting = asyncio.ensure_future(self._connect())
-        # Shielded, so that cancelling one waiter does not abort the attempt for the others.
-        return await asyncio.shield(self._connecting)
+        if not self._connecting.done():
+            # Waiting like this, a cancelled waiter does not cancel the attempt, nor a cancelled attempt the waiters.
+            await asyncio.wait((self._connecting,))
+        if self._connecting.cancelled():
+            raise ConnectionError("the channel was closed")
+        return self._connecting.result()
 
     async def _connect(self) -> Connection:
         host, _, port = self.address.rpartition(":")
@@ -139,6 +143,8 @@ class PipeCall:
                 prefix = TLS_ERROR if isinstance(error, CertificateProblem) else ""
                 self._status = (grpc.StatusCode.UNAVAILABLE, f"{prefix}{str(error) or type(error).__name__}")
                 raise self._error() from error
+            if self._status is not None:
+                raise self._error()
             headers: Headers = [
                 (":method", "POST"),
                 (":scheme", "http" if self._channel.certificates is None else "https"),
