@@ -10,7 +10,7 @@ from collections.abc import Callable, Container
 from dataclasses import dataclass
 
 from replication.membership import ChangeKind, Membership, MembershipChange
-from topology.placement.moves import find, wanted_replicas
+from topology.placement.moves import find, wanted_replicas, yields_to_split
 from wire import catalog_pb2, data_pb2
 
 
@@ -50,6 +50,9 @@ def next_step(
     """
     wanted = wanted_replicas(partition)
     voters, learners = membership.voters, membership.learners
+    if yields_to_split(partition) and set(voters) == set(partition.replicas):
+        # A group with a learner cannot split.
+        wanted = tuple(partition.replicas)
     leaving = sorted(set(voters) - set(wanted), key=lambda node: (is_caught_up(node), node))
     unwanted = [node for node in learners if node not in wanted]
     if unwanted:

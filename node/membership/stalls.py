@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from replication.group import ReplicationSettings
 from replication.raft.replica import RaftReplica
+from topology.placement.moves import yields_to_split
 from wire import catalog_pb2 as pb
 from wire import data_pb2
 
@@ -108,7 +109,10 @@ class StallWatch:
             if move is None or move.target != target:
                 move = _Move(target, partition.is_move_stalled, {*target, *(move.tried if move else ())})
             else:
-                move.take(led.get(partition.id), step_s)
+                report = led.get(partition.id)
+                # The removal of the learner, which makes way for a split, is not progress.
+                if report is None or report.has_new_voter or not yields_to_split(partition):
+                    move.take(report, step_s)
             self._moves[partition.id] = move
             move.is_stalled |= move.idle_s >= self._timeout_s
             if move.waited_s >= self._timeout_s + RETRY_S:

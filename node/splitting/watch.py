@@ -200,10 +200,11 @@ async def count_rows(store: Store, lineage: Lineage) -> RowCount:
 
 def granted_splits(catalog: pb.Catalog, reports: Sequence[data_pb2.NodeReport]) -> Iterator[pb.CatalogCommand]:
     """Yield the catalog commands for the requested splits. A split by load needs a node with spare capacity."""
-    for plan in (plan for report in reports for plan in report.wanted_splits):
+    for leader, plan in ((report.node_id, plan) for report in reports for plan in report.wanted_splits):
         command, partition = pb.CatalogCommand(split_partition=plan), find(catalog, plan.partition)
         if partition is None or partition.split.child or splits.refusal(catalog, command):
             continue
-        is_new = not splits.child_at(catalog, plan.partition, plan.first_hash)
-        if is_new and (plan.reason != pb.SPLIT_BY_LOAD or nodes_with_spare_cpu(catalog, partition, loads_of(reports))):
+        if splits.child_at(catalog, plan.partition, plan.first_hash):
+            continue
+        if plan.reason != pb.SPLIT_BY_LOAD or nodes_with_spare_cpu(catalog, partition, loads_of(reports), leader):
             yield command

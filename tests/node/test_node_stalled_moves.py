@@ -14,7 +14,7 @@ from node.membership.duties import MembershipDuties
 from node.membership.planner import Planner
 from node.storage.replica_sizes import NO_DISK
 from replication.group import ReplicationSettings
-from topology.placement import balance
+from topology.placement import balance, splits
 from topology.status import node_progress
 from wire import catalog_pb2 as pb
 from wire import data_pb2
@@ -82,6 +82,17 @@ def test_other_partitions_are_healed_and_the_stalled_one_follows_later(leaderles
     leader.stuck = ()
     leader.run(2)
     assert (cluster.loads()["n4"], cluster.state_of("n4")) == (6, "active")
+
+
+def test_a_stalled_move_stays_stalled_while_its_learner_makes_way_for_a_split() -> None:
+    leader = repairing()
+    leader.run(STALL_S + 2)
+    plan = pb.SplitPartition(partition=1, first_hash=splits.middle_of(leader.cluster.catalog, 1), count_max=64)
+    leader.cluster.state.apply(pb.CatalogCommand(split_partition=plan))
+    leader.run(2, lambda _: {"membership_index": 7})
+    assert leader.stalled == [1]
+    leader.run(2, lambda _: {"membership_index": 8, "has_new_voter": True})
+    assert leader.stalled == []
 
 
 def test_a_partition_without_a_leader_is_skipped_until_it_has_one_and_does_not_delay_a_join() -> None:

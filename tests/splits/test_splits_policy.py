@@ -154,12 +154,44 @@ def test_a_manual_move_comes_before_a_placement_that_was_already_planned() -> No
 def test_without_another_node_the_leadership_moves_unless_leaders_stay_in_one_az(is_one_az: bool) -> None:
     cluster = ChangingCatalog(partitions=1)
     leader, child = cluster.catalog.partitions[1].preferred_leader, split(cluster)
-    assert not cluster.plan(silent={leader})
     az = next(node.az for node in cluster.catalog.nodes if node.id == leader)
     cluster.settle(leaders_az=az if is_one_az else "")
     assert (cluster.catalog.partitions[child].preferred_leader == leader) is is_one_az
     assert not cluster.moved
     assert not balance.has_work(cluster.catalog)
+
+
+@unit
+@pytest.mark.parametrize("replica", range(3))
+def test_a_child_is_placed_and_may_split_again_while_one_of_its_nodes_is_down(replica: int) -> None:
+    cluster = ChangingCatalog("abcabc", partitions=1)
+    child = split(cluster)
+    down = cluster.catalog.partitions[child].replicas[replica]
+    cluster.plan(silent={down})
+    assert not cluster.moving()
+    assert cluster.catalog.partitions[child].preferred_leader != down
+    assert may_split(cluster.catalog, child, SplitSettings(rest_ms=1000), 64, BORN_MS + 1000)
+
+
+@unit
+def test_a_busy_partition_splits_while_its_preferred_leader_is_down() -> None:
+    catalog = ChangingCatalog(partitions=1).catalog
+    partition, plan = catalog.partitions[1], plan_split(catalog, 1, even(), pb.SPLIT_BY_LOAD, 64)
+    leader, follower = (node_id for node_id in partition.replicas if node_id != partition.preferred_leader)
+    reports = [
+        data_pb2.NodeReport(node_id=leader, machine_id="first", cpu_percent=90, wanted_splits=[plan]),
+        data_pb2.NodeReport(node_id=follower, machine_id="second", cpu_percent=20),
+    ]
+    assert [command.split_partition for command in granted_splits(catalog, reports)] == [plan]
+
+
+@unit
+@pytest.mark.parametrize("is_stalled", [False, True])
+def test_a_moving_partition_splits_automatically_only_if_the_move_has_stalled(is_stalled: bool) -> None:
+    catalog = ChangingCatalog("abca", partitions=1).catalog
+    catalog.partitions[1].target_replicas.extend(["n4", "n2", "n3"])
+    catalog.partitions[1].is_move_stalled = is_stalled
+    assert may_split(catalog, 1, SplitSettings(), 64, BORN_MS) is is_stalled
 
 
 @unit

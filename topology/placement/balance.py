@@ -141,8 +141,7 @@ def next_commands(
     }
     if moves := _redirected_move(plan, failed_receivers) or list(_new_moves(plan)):
         return moves
-    children = [one for one in catalog.partitions if one.awaits_placement and one.id not in plan.blocked]
-    for child in (one for one in children if alive >= set(one.replicas)):
+    for child in (one for one in catalog.partitions if one.awaits_placement and one.id not in plan.blocked):
         spare_nodes = nodes_with_spare_cpu(catalog, child, cpu_loads) if child.reason == pb.SPLIT_BY_LOAD else []
         if commands := _placement(plan, child, [node_id for node_id in spare_nodes if node_id in alive], leaders_az):
             return commands
@@ -213,11 +212,13 @@ def _placement(plan: _Plan, child: pb.Partition, spare_nodes: list[str], leaders
     split, and is otherwise empty.
     """
     replicas, leader = tuple(child.replicas), child.preferred_leader
-    if spare_nodes:
+    # While one of the child's nodes is down, only the leadership moves.
+    may_move = plan.alive >= set(replicas)
+    if spare_nodes := [node_id for node_id in spare_nodes if may_move or node_id in replicas]:
         outsider = next((node_id for node_id in spare_nodes if node_id not in replicas), "")
         old, new, next_leader = leader, outsider, outsider or spare_nodes[0]
     else:
-        old, new = _emptier_node(plan, child)
+        old, new = _emptier_node(plan, child) if may_move else ("", "")
         next_leader = _emptier_leader(plan, child, leaders_az)
     if new and (new in plan.receivers or len(plan.receivers) >= MOVES_MAX):
         return []
@@ -248,9 +249,8 @@ def _emptier_leader(plan: _Plan, child: pb.Partition, leaders_az: str) -> str:
     """
     others = [one for one in plan.partitions.values() if one.id not in (CATALOG_PARTITION, child.id)]
     led = Counter(one.preferred_leader for one in others)
-    eligible = [
-        node for node_id in child.replicas if is_serving(node := plan.nodes[node_id]) and leaders_az in ("", node.az)
-    ]
+    alive = [plan.nodes[node_id] for node_id in child.replicas if node_id in plan.alive]
+    eligible = [node for node in alive if is_serving(node) and leaders_az in ("", node.az)]
     ranked = [(led[node.id], node.id == child.preferred_leader, node.id) for node in eligible]
     return min(ranked)[2] if ranked else child.preferred_leader
 

@@ -29,6 +29,11 @@ def wanted_replicas(partition: pb.Partition) -> tuple[str, ...]:
     return tuple(partition.target_replicas or partition.replicas)
 
 
+def yields_to_split(partition: pb.Partition) -> bool:
+    """Whether the partition's move has stalled, and is suspended until a planned split has happened."""
+    return partition.is_move_stalled and bool(partition.split.child)
+
+
 def find(catalog: pb.Catalog, partition_id: int) -> pb.Partition | None:
     return next((one for one in catalog.partitions if one.id == partition_id), None)
 

@@ -18,16 +18,19 @@ class NodeLoad(NamedTuple):
     cpu_percent: int
 
 
-def nodes_with_spare_cpu(catalog: pb.Catalog, partition: pb.Partition, loads: Mapping[str, NodeLoad]) -> list[str]:
+def nodes_with_spare_cpu(
+    catalog: pb.Catalog, partition: pb.Partition, loads: Mapping[str, NodeLoad], acting_leader: str = ""
+) -> list[str]:
     """Return the nodes that could take load off the partition's preferred leader, least busy first.
 
     A candidate is either a follower, or a node to which the leader's replica could move. `loads` has the load of each
-    live node.
+    live node. While the preferred leader is down, `acting_leader` takes its place.
     """
-    leader = loads.get(partition.preferred_leader)
+    leader_id = partition.preferred_leader if partition.preferred_leader in loads else acting_leader
+    leader = loads.get(leader_id)
     if leader is None:
         return []
-    followers = set(partition.replicas) - {partition.preferred_leader}
+    followers = set(partition.replicas) - {leader_id}
     zones = {node.az for node in catalog.nodes if node.id in followers}
     found = [
         (load.cpu_percent, node.id)

@@ -31,7 +31,8 @@ def may_split(catalog: pb.Catalog, partition_id: int, settings: SplitSettings, c
     partition = find(catalog, partition_id)
     if not settings.automatic or catalog.level < SPLITS_LEVEL or partition is None or partition_id == CATALOG_PARTITION:
         return False
-    if partition.split.child or partition.target_replicas or partition.awaits_placement:
+    is_moving = bool(partition.target_replicas) and not partition.is_move_stalled
+    if partition.split.child or is_moving or partition.awaits_placement:
         return False
     split_at_ms = last_split_ms(catalog, partition_id)
     return planned_count(catalog) < count_max and (not split_at_ms or now_ms - split_at_ms >= settings.rest_ms)
