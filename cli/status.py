@@ -7,7 +7,7 @@ however broken the cluster is.
 from __future__ import annotations
 
 import json
-from dataclasses import replace
+from dataclasses import asdict, replace
 
 import typer
 
@@ -29,7 +29,7 @@ from local.data_dir.member_record import local_nodes
 from local.settings.security import link_rows
 from local.start.one_cluster import running_in
 from local.status.cluster_status import ClusterStatus, collect
-from local.status.encryption import may_encrypt, query_encryption, summary_lines
+from local.status.encryption import being_encrypted, may_encrypt, query_encryption, summary_lines
 from local.status.text import (
     advice_lines,
     cache_lines,
@@ -54,6 +54,7 @@ from topology.base.addresses import is_loopback
 from topology.settings.certificates import operator_certificates
 from topology.settings.cluster import ClusterSettings
 from topology.status.problems import hung_disk_problems, link_problems, space_problems
+from topology.status.waiting import waiting_jobs, waiting_lines
 from wire.http2.client import TLS_ERROR
 from wire.tls import CertificateProblem
 
@@ -84,17 +85,18 @@ def _warnings(folder: ClusterFolder, settings: ClusterSettings, found: ClusterSt
 
 def _encryption(
     folder: ClusterFolder, settings: ClusterSettings, responses: Responses
-) -> tuple[Json, list[str], list[str]]:
-    """Return the JSON, text lines and warnings about encryption. All are empty if the cluster encrypts nothing."""
+) -> tuple[Json, list[str], list[str], list[str]]:
+    """Return the JSON, text lines and warnings about encryption, and the tables that are being encrypted."""
     nodes, routers = responses
     if not (may_encrypt(settings, nodes) and any(router.takes_writes for router in routers)):
-        return {}, [], []
+        return {}, [], [], []
     try:
         found = query_encryption(settings, folder.cluster_id(), nodes, routers)
     except NoResponse as error:
-        return {}, [], [f"cannot get the status of encryption: {error}"]
+        return {}, [], [f"cannot get the status of encryption: {error}"], []
     command = f"{TRIZONE} encryption status{folder.option}"
-    return {"encryption": found.to_json()}, summary_lines(found, command), warning_lines(found.problems, command)
+    lines, warnings = summary_lines(found, command), warning_lines(found.problems, command)
+    return {"encryption": found.to_json()}, lines, warnings, being_encrypted(found.tables)
 
 
 def status(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
@@ -103,6 +105,8 @@ def status(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> No
     The exit code is 1 if clients cannot write to every partition. Cache nodes do not affect it.
 
     The output also warns about failed triggers, backups, exports, imports and replication between regions.
+
+    It names each background job that waits for a failed node, link or disk.
 
     If the cluster uses encryption, the output shows which tables are encrypted, and under which key.
 
@@ -119,7 +123,7 @@ def status(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> No
             wait_for_end([], HAND_OVER_S)
             responses = query_cluster(settings, folder.cluster_id())
             found = _collect_status(folder, settings, responses)
-        encryption, notes, key_warnings = _encryption(folder, settings, responses)
+        encryption, notes, key_warnings, encrypting = _encryption(folder, settings, responses)
         by_report = _warnings(folder, settings, found)
         statuses = [response.status for response in responses[0] if response.status is not None]
         warnings = [line for lines in by_report.values() for line in lines] + key_warnings
@@ -127,6 +131,10 @@ def status(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> No
         warnings += [problem.text for problem in hung_disk_problems(statuses)]
         advice = advice_lines(found, settings.membership.replace_after_ms, folder.option)
         documents[region] = found.to_json() | {"warnings": warnings, "advice": advice} | encryption
+        waiting = waiting_jobs(found.layout, statuses, encrypting) if found.layout is not None else []
+        documents[region]["waiting_jobs"] = [asdict(job) | {"text": job.text} for job in waiting]
+        # The warnings already cover the nodes' own tasks, and some delays of encryption.
+        notes += [line for line in waiting_lines(job for job in waiting if job.subject) if line not in warnings]
         if by_report.get("backups"):
             documents[region]["backup_warnings"] = by_report["backups"]
         if throttling := summary_of(statuses, setting=settings.capacity.throttling):

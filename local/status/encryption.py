@@ -13,11 +13,11 @@ from local.clients.console_api import ConsoleApi, NoResponse, Refused
 from local.clients.status_probe import NodeResponse, RouterResponse
 from runtime.json_type import Json
 from topology.settings.cluster import ClusterSettings, RouterSettings
+from topology.status.health import listed
 from topology.status.problems import Problem, node_key_problems, router_key_problems, table_key_problems
 from wire import data_pb2
 
 REPORT_TIMEOUT_S = 3.5
-_NAMES_SHOWN_MAX = 3
 _TABLE_LINES_MAX = 10
 
 
@@ -127,19 +127,18 @@ def _node_key(node: NodeResponse) -> NodeKey:
     return NodeKey(node.node_id, node.status is not None, own.root_key_id, own.is_rewriting, own.problem)
 
 
+def being_encrypted(tables: Sequence[EncryptedTable]) -> list[str]:
+    """Return the names of the tables that may still have plaintext on the nodes."""
+    return [table.name for table in tables if table.state == "encrypting" and table.table_status != "CREATING"]
+
+
 def _delays(tables: Sequence[EncryptedTable], down: Sequence[str]) -> Iterator[Problem]:
     """Report the down nodes that delay an encryption, because every node must purge the table's plaintext."""
-    waiting = [one.name for one in tables if one.state == "encrypting" and one.table_status != "CREATING"]
+    waiting = being_encrypted(tables)
     for node in down if waiting else ():
         yield Problem(
             "delayed", f"the encryption of {listed(waiting)} cannot finish while node {node} is not responding"
         )
-
-
-def listed(names: Sequence[str]) -> str:
-    """Join the first few names, followed by the number of remaining names."""
-    more = len(names) - _NAMES_SHOWN_MAX
-    return ", ".join(names[:_NAMES_SHOWN_MAX]) + (f" and {more} more" if more > 0 else "")
 
 
 def table_lines(status: EncryptionStatus) -> list[str]:

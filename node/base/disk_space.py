@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 
 from runtime.files import UNLIMITED_BYTES, free_bytes
 from runtime.machine import this_machine
+from topology.status.waiting import COPYING_A_REPLICA
 from wire import data_pb2
 
 MIB: Final = 1 << 20
@@ -112,7 +113,7 @@ class DiskSpace:
         needed_bytes = self._writing_bytes()
         if not is_peer_down:
             needed_bytes = max(needed_bytes, self.reserve_bytes() // 2)
-        return self.admit("copying a replica", self.shortage(needed_bytes))
+        return self.admit(COPYING_A_REPLICA, self.shortage(needed_bytes))
 
     async def wait(self, job: str, needed_bytes: int | None = None) -> None:
         """Wait until this node has `needed_bytes` free, by default its reserve."""

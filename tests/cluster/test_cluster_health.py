@@ -80,6 +80,19 @@ def test_the_only_router_is_cut_off_with_its_az(cluster: LocalCluster, clients: 
     assert_ill(cluster, "cannot reach a majority")
 
 
+def test_status_names_a_job_that_waits_for_a_dead_node(cluster: LocalCluster, clients: dict[str, FaultClient]) -> None:
+    del clients
+    victim = cluster.layout().partitions[1].preferred_leader
+    cluster.kill(victim)
+
+    def waits() -> set[tuple[str, int, str]]:
+        jobs = json.loads(run_on(cluster, "status", "--json").out)["waiting_jobs"]
+        return {(job["job"], job["partition"], job["node"]) for job in jobs}
+
+    wait_until(lambda: ("hand-over", 1, victim) in waits(), timeout_s=30, what="the hand-over is reported")
+    assert f"cannot finish while node {victim} is not responding" in run_on(cluster, "status").out
+
+
 def test_two_of_three_nodes_are_paused(
     cluster: LocalCluster, clients: dict[str, FaultClient], measured: Callable[[str], None]
 ) -> None:

@@ -5,11 +5,13 @@ Shared by `trizone status` and the console. A node counts as leader only if it r
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from topology.placement.assignment import CATALOG_PARTITION
 from wire import data_pb2 as pb
+
+_NAMES_SHOWN_MAX = 3
 
 
 def leader_of(replicas: Mapping[str, pb.ReplicaStatus]) -> str:
@@ -46,6 +48,12 @@ def full_disks(nodes: Iterable[pb.NodeStatus]) -> str:
         if voters and 2 * len(voters - full) <= len(voters):
             return f"has no majority with free disk space: disk full on {', '.join(sorted(voters & full))}"
     return ""
+
+
+def listed(names: Sequence[str]) -> str:
+    """Join the first few names, followed by the number of remaining names."""
+    more = len(names) - _NAMES_SHOWN_MAX
+    return ", ".join(names[:_NAMES_SHOWN_MAX]) + (f" and {more} more" if more > 0 else "")
 
 
 def describe_partitions(partitions: Collection[int]) -> str:

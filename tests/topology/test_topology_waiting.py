@@ -1,0 +1,145 @@
+"""`trizone status` names each job that needs a failed part, and no other job."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+import pytest
+from layouts import layout_of
+
+from topology.status.waiting import COPYING_A_REPLICA, WaitingJob, waiting_jobs, waiting_lines
+from wire import catalog_pb2 as pb
+from wire.data_pb2 import NodeStatus
+
+pytestmark = pytest.mark.unit
+
+SHORTAGE = "the disk of node n4 has 1 MiB free and needs at least 33 MiB"
+
+
+def statuses_of(layout: pb.Catalog, *, down: Collection[str] = (), cut: Collection[str] = ()) -> dict[str, NodeStatus]:
+    """n1 leads every partition. `cut` holds links such as "n1-n4"."""
+    running = [node.id for node in layout.nodes if node.id not in down]
+    statuses = {}
+    for node_id in running:
+        peers = [peer for peer in running if peer != node_id and "-".join(sorted((node_id, peer))) not in cut]
+        status = statuses[node_id] = NodeStatus(node_id=node_id, connected_peers=peers)
+        for partition in layout.partitions:
+            if node_id in partition.replicas:
+                role = "leader" if node_id == "n1" else "follower"
+                status.replicas.add(partition=partition.id, role=role, voters=partition.replicas)
+    return statuses
+
+
+def lines(layout: pb.Catalog, statuses: dict[str, NodeStatus], *encrypting: str) -> list[str]:
+    return waiting_lines(waiting_jobs(layout, statuses.values(), encrypting))
+
+
+def moving_to_n4() -> pb.Catalog:
+    layout = layout_of(nodes=4)
+    layout.partitions[1].target_replicas.extend(["n4", "n2", "n3"])
+    return layout
+
+
+def test_a_move_does_not_wait_for_a_replica_that_stays() -> None:
+    layout = moving_to_n4()
+    assert lines(layout, statuses_of(layout, down=["n3"])) == []
+    assert lines(layout, statuses_of(layout, cut=["n2-n4"])) == []
+
+
+@pytest.mark.parametrize(
+    ("fault", "reason"),
+    [
+        ({"down": ["n4"]}, "is not responding"),
+        ({"cut": ["n1-n4"]}, "is cut off from n1"),
+        ({"cut": ["n1-n4", "n2-n4", "n3-n4"]}, "is cut off from the cluster"),
+    ],
+)
+def test_a_move_and_a_split_behind_it_wait_for_the_destination(fault: dict[str, list[str]], reason: str) -> None:
+    layout = moving_to_n4()
+    layout.partitions[1].split.child = 5
+    assert waiting_jobs(layout, statuses_of(layout, **fault).values()) == [
+        WaitingJob(job, node="n4", reason=reason, partition=1, subject="partition 1") for job in ("move", "split")
+    ]
+
+
+def test_a_move_waits_for_the_disk_of_its_destination() -> None:
+    layout = moving_to_n4()
+    statuses = statuses_of(layout)
+    statuses["n4"].waiting_for_space[COPYING_A_REPLICA] = SHORTAGE
+    assert lines(layout, statuses)[0] == "the move of partition 1 cannot finish while node n4 is short of disk space"
+    statuses["n4"].hung_disk_operation = "sync"
+    assert lines(layout, statuses)[0] == "the move of partition 1 cannot finish while node n4 has a disk that hangs"
+    statuses["n4"].disk_full = True
+    assert lines(layout, statuses)[0] == "the move of partition 1 cannot finish while node n4 has a full disk"
+
+
+def test_a_stalled_move_is_reported_even_if_its_destination_looks_healthy() -> None:
+    layout = moving_to_n4()
+    layout.partitions[1].is_move_stalled = True
+    assert lines(layout, statuses_of(layout)) == [
+        "the move of partition 1 cannot finish while node n4 is not catching up"
+    ]
+
+
+def test_a_backfill_names_the_node_whose_disk_it_waits_for() -> None:
+    layout = layout_of(nodes=4)
+    statuses = statuses_of(layout)
+    statuses["n1"].waiting_for_space["building an index"] = SHORTAGE
+    assert lines(layout, statuses) == ["building an index cannot finish while node n4 is short of disk space"]
+
+
+def test_a_rebuild_waits_for_every_member() -> None:
+    layout = layout_of()
+    statuses = statuses_of(layout, down=["n3"])
+    statuses["n2"].replicas[2].role = "rebuilding"
+    assert lines(layout, statuses) == ["the rebuild of partition 2 cannot finish while node n3 is not responding"]
+
+
+def test_partitions_that_wait_for_the_same_node_share_a_line() -> None:
+    layout = layout_of()
+    layout.partitions[1].preferred_leader = layout.partitions[4].preferred_leader = "n3"
+    assert lines(layout, statuses_of(layout)) == []
+    assert lines(layout, statuses_of(layout, down=["n3"])) == [
+        "the hand-over of partitions 1, 4 cannot finish while node n3 is not responding"
+    ]
+
+
+def test_a_drain_waits_only_if_every_successor_has_failed() -> None:
+    layout = layout_of(nodes=7)
+    layout.nodes[0].state = pb.NODE_DRAINING
+    del layout.partitions[1:]
+    assert lines(layout, statuses_of(layout, down=["n4"])) == []
+    layout.nodes[6].full = True
+    assert lines(layout, statuses_of(layout, down=["n4"])) == [
+        "the drain of the catalog cannot finish while node n4 is not responding",
+        "the drain of the catalog cannot finish while node n7 is short of disk space",
+    ]
+
+
+def test_a_repair_waits_for_a_new_node_if_the_az_has_no_other() -> None:
+    layout = layout_of()
+    layout.nodes[2].lost = True
+    assert lines(layout, statuses_of(layout, down=["n3"])) == [
+        "the repair of the catalog and partitions 1, 2, 3, 4 cannot finish while node n3 has no replacement in az-c"
+    ]
+
+
+def test_a_join_and_an_upgrade_stop_waiting_for_a_lost_node_but_encryption_does_not() -> None:
+    layout = layout_of(nodes=4)
+    layout.nodes[3].state = pb.NODE_JOINING
+    statuses = statuses_of(layout, down=["n4"])
+    for status in statuses.values():
+        status.program_level = layout.level + 1
+    assert [job.job for job in waiting_jobs(layout, statuses.values(), ["Orders"])] == ["join", "upgrade", "encryption"]
+    layout.nodes[3].lost = True
+    assert lines(layout, statuses, "Orders") == [
+        "the encryption of Orders cannot finish while node n4 is not responding"
+    ]
+
+
+def test_encryption_waits_for_a_follower_that_is_cut_off_from_its_leader() -> None:
+    layout = layout_of()
+    assert lines(layout, statuses_of(layout, cut=["n2-n3"]), "Orders") == []
+    assert lines(layout, statuses_of(layout, cut=["n1-n3"]), "Orders") == [
+        "the encryption of Orders cannot finish while node n3 is cut off from n1"
+    ]
