@@ -31,6 +31,7 @@ CLOCK_JUMPS_MS = (2_000, 60_000, 4 * 3_600_000)
 ROLLING_INTERVAL_S = (0.3, 2.0)
 # 1 MiB is below every job's reserve, 20 MiB suffices only to copy a replica, and 300 MiB is too little to start a move.
 LOW_SPACE_BYTES = (1 << 20, 1 << 20, 20 << 20, 300 << 20)
+LASTING_FAULT_PROBABILITY = 0.3
 # The faults that can be aimed at a specific machine.
 _AIMABLE = (
     *(Fault.KILL, Fault.POWER_LOSS, Fault.PAUSE, Fault.ISOLATE, Fault.SILENCE, Fault.FAILED_SYNC, Fault.FULL_DISK),
@@ -168,7 +169,21 @@ class Faults:
         for machine in minority:
             keep_faulty(self._cluster, machine, self._randomness)
             self._cluster.checks.situations.add(MINORITY_BROKEN)
+        self._add_lasting_faults(minority)
         return True
+
+    def _add_lasting_faults(self, minority: list[Machine]) -> None:
+        """Until `stop`, some seeds also lose a router with its worker, and the free space of the faulty machines."""
+        rng = self._world.random_stream("lasting faults")
+        if self._routers and rng.random() < LASTING_FAULT_PROBABILITY:
+            router = self._routers[rng.choice(ROUTERS)]
+            self._world.trace_event(f"{router.router_id} stays down")
+            router.is_kept_down = True
+            router.crash()
+        for machine in minority if rng.random() < LASTING_FAULT_PROBABILITY else ():
+            self._world.trace_event(f"{machine.node_id} stays short of disk space")
+            machine.space_taken_at, machine.free_bytes = self._world.now, min(LOW_SPACE_BYTES)
+            machine.store.is_full |= rng.random() < 0.5
 
     def stop(self) -> None:
         """Inject no more faults, and heal everything."""
@@ -202,6 +217,7 @@ class Faults:
         for router in self._routers.values():
             if router.process is not None:
                 router.process.end_pause()
+            router.is_kept_down = False
             router.start()
 
     # ------------------------------------------------------------------ victims

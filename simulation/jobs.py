@@ -105,14 +105,10 @@ class Workers:
         if Fault.CLOCK_JUMP in cluster.knobs.faults:
             self._kinds.append("router_clock_jump")
 
-    @property
-    def are_healthy(self) -> bool:
-        """Whether no fault affects a worker or the archive."""
-        objects = self._cluster.objects
-        is_paused = any(worker.is_paused for worker in self._running.values())
-        return not (self._is_stopped or is_paused) and self._world.now >= max(
-            objects.unavailable_until_s, objects.lossy_until_s
-        )
+    def can_work(self, router_id: str) -> bool:
+        """Whether this router's worker is running, or will be started when there is a job."""
+        worker = self._running.get(router_id)
+        return not self._is_stopped and (worker is None or not worker.is_paused)
 
     def begin(self) -> None:
         """Start supervising the workers, and keep injecting faults until `heal` is called."""

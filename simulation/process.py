@@ -33,6 +33,7 @@ from replication.log import marks as rebuild
 from replication.messages import PeerMessage
 from runtime.root_key import RootKey
 from runtime.secret_files import MemorySecretFile
+from runtime.steady_clock import SteadyClock
 from simulation.checks import Checks
 from simulation.clock import DriftingClock
 from simulation.disks.store import SimulatedStore
@@ -45,7 +46,7 @@ from simulation.situations import EMPTIED_FOUNDER_STOPPED
 from simulation.world import Violation, World
 from topology.placement.assignment import CATALOG_PARTITION
 from topology.settings.partitions import SplitSettings
-from wire import catalog_pb2
+from wire import catalog_pb2, data_pb2
 
 CLUSTER_ID = "simulated"
 # The time for which a turn waits on the event loop.
@@ -77,6 +78,9 @@ class Process(Incarnation):
         self.dialled: set[str] = set()
         # Steps of store rewrites with a new key, counted by simulation.services.
         self.rewrite_steps = 0
+        # The response to Admin.Status and the clock of TTL sweeps, once simulation.services has started the daemons.
+        self.status: Callable[[], data_pb2.NodeStatus] | None = None
+        self.expiry_clock = SteadyClock(machine.clock)
         keys = StoreKeys(machine.keys_file, RootKey(machine.root_key_file, machine.key_randomness.randbytes))
         if machine.knobs.cache_misses or machine.are_reads_hung:
             machine.empty_cache()

@@ -226,6 +226,7 @@ class RouterMachine:
         self.saved_nodes = Catalog()
         self.seeds: Sequence[str] = ()
         self.has_power = True
+        self.is_kept_down = False
         # Set by a fault that is never healed. Clients then use the other router, as they would behind a load balancer.
         self.is_faulty = False
         self.crashes = 0
@@ -245,7 +246,7 @@ class RouterMachine:
         self.saved_nodes = nodes
 
     def start(self) -> None:
-        if self.process is None and self.has_power:
+        if self.process is None and self.has_power and not self.is_kept_down:
             self.world.trace_event(f"{self.router_id} starts")
             self.process = RouterProcess(self, self.crashes)
 

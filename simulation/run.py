@@ -28,6 +28,7 @@ from simulation.knobs import (
     with_throttling,
     with_transactions,
 )
+from simulation.liveness.last_phase import LastPhase
 from simulation.liveness.majority import progress_bound_s
 from simulation.log_events import captured_logs
 from simulation.regions.run import RegionsRun
@@ -97,6 +98,10 @@ class Run:
             raise world.violation(left)
         self.cluster.check_for_plaintext(self.cluster.machines)
         workloads.check()
+        last = LastPhase(self.cluster, workloads.context, workloads.pause_s)
+        if last.is_chosen:
+            bound_s = self.knobs.convergence_bound_s + self.knobs.jobs_bound_s + self.knobs.ttl_sweep_interval_ms / 1000
+            workloads.complete({last: last.run()}, bound_s, "expire an item and reset the cluster")
 
     def report(self, violation: str) -> Report:
         report = new_report(self.world, self.knobs, violation)

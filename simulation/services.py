@@ -104,8 +104,10 @@ class NodeServices:
             clock=clock,
             pacer=Pacer(0),
             operations_in_flight_max=settings.limits.operations_in_flight_max,
-            connected_peers=list,
+            connected_peers=lambda: sorted(host.manager.connected_peers),
+            is_disk_full=lambda: machine.store.is_full,
         )
+        process.status, process.expiry_clock = service.own_status, sweeper._steady_clock
         tasks.start("tables", tables.run())
         tasks.start("leaders", leaders.run())
         tasks.start("replicas", replicas.run())

@@ -1,5 +1,8 @@
 """The background jobs that must make progress: for each one, a function that samples it, and a time limit.
 
+A job is excused only while `trizone status` reports that it waits for a failed part, or under a known limit that needs
+several faults at once (docs/reference/operating_under_fault.md).
+
 tests/simulation/test_simulation_job_progress.py fails if a task or job kind is neither listed here nor exempted.
 """
 
@@ -7,6 +10,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Hashable, Iterator
+from copy import copy
 from typing import NamedTuple
 
 import orjson
@@ -14,7 +18,7 @@ import orjson
 from dynamo.streams.names import sequence_number
 from node.background.expiry import expiring_tables, sweep_slice
 from node.background.leaders import RETRY_S, SETTLED_S
-from node.background.lifecycle import REPORT_TIMEOUT_S, unsettled_tables
+from node.background.lifecycle import _BEING_BUILT, REPORT_TIMEOUT_S, unsettled_tables
 from node.background.move_steps import preferred_leader
 from node.machine.stream import StreamRecords
 from node.membership.planner import SIZES_TIMEOUT_S
@@ -34,13 +38,14 @@ from topology.catalog.global_tables import REPLICATION
 from topology.catalog.streams import arn_of
 from topology.placement.assignment import CATALOG_PARTITION
 from topology.placement.balance import MOVES_MAX
-from topology.placement.moves import wanted_replicas
 from topology.placement.nodes import is_outage, is_serving
 from topology.settings.cluster import ClusterSettings
 from wire import catalog_pb2 as pb
 
 Samples = Iterator[Sample]
 _ONE_OFF = (kinds.TAKE_BACKUP, *kinds.TRANSFERS, kinds.ENCRYPT_ARCHIVE)
+_LOADS = (kinds.RESTORE, kinds.IMPORT)
+_INDEX_BUILD = "building an index"
 _CONSUMERS = ("mapping", "kinesis")
 _ENDLESS = (kinds.RECOVERY, REPLICATION, *_CONSUMERS)
 _TIMED = (kinds.SCHEDULE, kinds.UPKEEP, kinds.KEY_CHECKS, kinds.KMS_DELETION)
@@ -63,29 +68,22 @@ def _snapshot(view: ClusterSnapshot, group_id: int, nodes: tuple[str, ...]) -> H
     return next(((node_id, senders[node_id].index) for node_id in nodes if node_id in senders), None)
 
 
-def _can_move(view: ClusterSnapshot, group_id: int, target: tuple[str, ...]) -> bool:
-    """Whether a move to `target` can progress. A rebuilding replica also needs a confirmation from every member."""
-    members = view.group(group_id).membership.members if any(view.rebuilding(group_id)) else ()
-    nodes = (*target, *members)
-    is_healthy = view.is_healthy(view.relatives(group_id), nodes) and view.can_replicate(group_id, nodes)
-    return is_healthy and view.have_space(target)
+def _can_progress(view: ClusterSnapshot, job: str, group_id: int) -> bool:
+    return view.is_healthy(view.relatives(group_id)) and not view.is_waiting(job, group_id)
 
 
 def _moves(view: ClusterSnapshot) -> Samples:
     for one in (one for one in view.partitions if one.target_replicas):
-        target = tuple(one.target_replicas)
         snapshot = _snapshot(view, one.id, view.group(one.id).membership.learners)
-        yield Sample(
-            f"partition {one.id} to {target}", _catch_up(view, one.id), _can_move(view, one.id, target), snapshot
-        )
+        subject = f"partition {one.id} to {tuple(one.target_replicas)}"
+        yield Sample(subject, _catch_up(view, one.id), _can_progress(view, "move", one.id), snapshot)
 
 
 def _splits(view: ClusterSnapshot) -> Samples:
     for one in (one for one in view.partitions if one.split.child):
         membership, state = view.group(one.id).membership, view.states[one.id]
         is_settled = not one.target_replicas and set(membership.voters) == set(membership.members) == set(one.replicas)
-        is_healthy = _can_move(view, one.id, () if is_settled else wanted_replicas(one))
-        is_healthy = is_healthy and (not state.transactions.unfinished or view.can_serve)
+        is_healthy = _can_progress(view, "split", one.id) and (not state.transactions.unfinished or view.can_serve)
         measure = len(state.lineage.record.children), None if is_settled else _catch_up(view, one.id)
         yield Sample(f"partition {one.id} into {one.split.child}", measure, is_healthy)
 
@@ -94,7 +92,7 @@ def _rebuilds(view: ClusterSnapshot) -> Samples:
     for group_id in view.leaders:
         for node_id in (process.node_id for process in view.rebuilding(group_id)):
             if node_id in view.group(group_id).membership.members:
-                is_healthy = _can_move(view, group_id, (node_id,))
+                is_healthy = _can_progress(view, "rebuild", group_id)
                 snapshot = _snapshot(view, group_id, (node_id,))
                 yield Sample(f"group {group_id} on {node_id}", _catch_up(view, group_id), is_healthy, snapshot)
 
@@ -103,16 +101,18 @@ def _hand_overs(view: ClusterSnapshot) -> Samples:
     for one in view.partitions:
         preferred = preferred_leader(one, view.group(one.id).membership)
         if preferred not in ("", view.leaders[one.id].node_id):
-            is_healthy = _can_move(view, one.id, (preferred,))
+            is_healthy = _can_progress(view, "hand-over", one.id)
             yield Sample(f"partition {one.id} to {preferred}", _catch_up(view, one.id), is_healthy)
 
 
 def _losses(view: ClusterSnapshot) -> Samples:
     present = [node for node in view.catalog.nodes if not node.lost]
     gone = [node for node in present if any(node.id == one.node_id for one in view.cluster.retired)]
-    for node in gone if not is_outage(gone, len(present)) else ():
+    # Known limit "Outage in several AZs".
+    silent = [node for node in present if gone and not view.is_healthy(nodes=[node.id])]
+    is_healthy = not is_outage(silent, len(present)) and view.is_healthy()
+    for node in gone:
         # Each new catalog leader restarts the failure timer.
-        is_healthy = view.is_healthy(nodes=view.cluster.machines)
         yield Sample(node.id, view.group(CATALOG_PARTITION).term if is_healthy else None, is_healthy)
 
 
@@ -121,10 +121,9 @@ def _heals(view: ClusterSnapshot) -> Samples:
     nodes = {node.id: node for node in view.catalog.nodes}
     for old in (node.id for node in nodes.values() if not is_serving(node)):
         for one in (one for one in view.partitions if old in one.replicas and not one.target_replicas):
-            zones = {nodes[node_id].az for node_id in one.replicas if node_id != old}
-            successors = [node.id for node in nodes.values() if is_serving(node) and node.az not in zones]
-            others = [node_id for node_id in one.replicas if node_id != old and node_id in view.running]
-            is_healthy = any(view.is_healthy([one.id], [new, *others]) and view.have_space([new]) for new in successors)
+            # The catalog's leader must hear from a majority of the replicas (known limit "No majority").
+            has_majority = 2 * sum(view.is_healthy([one.id], [node_id]) for node_id in one.replicas) > len(one.replicas)
+            is_healthy = has_majority and not view.is_waiting("repair" if nodes[old].lost else "drain", one.id)
             moving = [other for other in view.catalog.partitions if other.target_replicas]
             measure = tuple(
                 (*other.target_replicas, other.is_move_stalled, _catch_up(view, other.id)) for other in moving
@@ -148,7 +147,7 @@ def _backfills(view: ClusterSnapshot) -> Samples:
         for index_id in state.unfinished_backfills:
             # A backfill waits while the outbox is full, and while another index is being built.
             measure = tuple(one.cursor for one in state.backfills.values()), tuple(one.measure for one in _feeds(view))
-            is_healthy = view.can_serve and view.have_space(view.running)
+            is_healthy = view.can_serve and not view.is_waiting(_INDEX_BUILD)
             yield Sample(f"index {index_id} in partition {group_id}", measure, is_healthy)
 
 
@@ -156,7 +155,7 @@ def _rewrites(view: ClusterSnapshot) -> Samples:
     for node_id, process in view.running.items():
         if process.store.to_rewrite or len(process.store.keys.keys) > 1:
             measure = tuple(pair for pair in process.store.to_rewrite.items() if pair[1])
-            is_healthy = view.is_healthy(nodes=[node_id]) and view.have_space([node_id])
+            is_healthy = view.is_healthy(nodes=[node_id]) and not view.is_waiting("encryption", node=node_id)
             steps = process.rewrite_steps if view.lacks_space(process) else None
             yield Sample(node_id, measure, is_healthy, frozen_steps=steps)
 
@@ -166,22 +165,43 @@ def _table_work(view: ClusterSnapshot) -> Hashable:
     return tuple(table.revision for table in unsettled_tables(view.catalog)), work
 
 
-def _waits_for_learner(view: ClusterSnapshot, table: pb.Table) -> bool:
-    """Whether the purge of the table's plaintext waits for a learner to catch up. The "move" job checks the learner."""
-    learns = any(view.group(group_id).membership.learners for group_id in view.leaders)
-    return learns and table.encryption == pb.ENCRYPTION_PURGING
+def _is_left_to_worker(table: pb.Table) -> bool:
+    """Whether the table's next step belongs to a job that has its own row."""
+    is_ending_recordings = table.state == pb.TABLE_DELETING and table.recordings
+    is_joining = table.state == pb.TABLE_CREATING and table.global_table.id
+    is_encrypting_archive = table.encryption == pb.ENCRYPTION_PURGING and table.has_plaintext_archive
+    return bool(table.load_job_json or is_ending_recordings or is_joining or is_encrypting_archive)
+
+
+def _is_only_purging(table: pb.Table) -> bool:
+    is_settled = table.state == pb.TABLE_ACTIVE and all(index.state == pb.INDEX_ACTIVE for index in table.indexes)
+    return is_settled and table.encryption == pb.ENCRYPTION_PURGING
 
 
 def _table_changes(view: ClusterSnapshot) -> Samples:
-    """Sample the tables and indexes being created, deleted or encrypted, except those that wait for a worker."""
+    """Sample the tables and indexes that are being created, deleted or encrypted."""
     for table in unsettled_tables(view.catalog):
-        if not (table.load_job_json or table.recordings or table.has_plaintext_archive or table.global_table.id):
-            nodes = [node.id for node in view.catalog.nodes]
-            is_healthy = view.has_routers and view.is_healthy(nodes=nodes) and view.have_space(nodes)
+        if not (_is_left_to_worker(table) or _is_only_purging(table)):
+            builds_index = table.state != pb.TABLE_DELETING and any(one.state in _BEING_BUILT for one in table.indexes)
+            is_healthy = view.can_serve and not (builds_index and view.is_waiting(_INDEX_BUILD))
             # Each new catalog leader restarts the minimum duration of a vector index's state.
             is_timed = is_healthy and any(index.HasField("vector") for index in table.indexes)
             measure = _table_work(view), view.group(CATALOG_PARTITION).term if is_timed else None
-            yield Sample(f"table {table.table_id}", measure, is_healthy and not _waits_for_learner(view, table))
+            yield Sample(f"table {table.table_id}", measure, is_healthy)
+
+
+def _purges(view: ClusterSnapshot) -> Samples:
+    """Sample the purges of plaintext, which also wait for every replica to catch up."""
+    for table in view.catalog.tables:
+        if _is_only_purging(table) and not _is_left_to_worker(table):
+            measure = _table_work(view), tuple(_catch_up(view, group_id) for group_id in view.leaders)
+            yield Sample(f"table {table.table_id}", measure, view.can_serve and not view.is_waiting("encryption"))
+
+
+def _retired_ids(view: ClusterSnapshot) -> Samples:
+    """Sample the ids whose rows must be dropped after a reset."""
+    for retired_id in view.catalog.retired_ids:
+        yield Sample(f"id {retired_id}", None, view.can_serve)
 
 
 def _transactions(view: ClusterSnapshot) -> Samples:
@@ -192,12 +212,12 @@ def _transactions(view: ClusterSnapshot) -> Samples:
 def _expiries(view: ClusterSnapshot) -> Samples:
     for table in expiring_tables(view.catalog):
         for group_id, state in view.states.items():
-            start, now_s = (
-                keyspace.table_range(table.table_id)[0],
-                view.leaders[group_id].machine.clock.wall_ms() // 1000,
-            )
+            # Reading the clock would change it. It ignores a forward jump until the jump has lasted.
+            now_s = copy(view.leaders[group_id].expiry_clock).wall_ms() // 1000
+            start = keyspace.table_range(table.table_id)[0]
             if expired := sweep_slice(state.scan, table, start, now_s, lambda: 0.0, math.inf).expired:
-                is_healthy = view.can_serve and view.has_steady_clocks and not state.history.is_full
+                # The status warns while a partition has no space for stream records.
+                is_healthy = view.can_serve and not state.history.refuses(table.table_id)
                 measure = tuple(expired), view.group(group_id).term
                 yield Sample(f"table {table.table_id} in partition {group_id}", measure, is_healthy)
 
@@ -215,15 +235,15 @@ def _records(view: ClusterSnapshot, age_ms: float = -math.inf) -> Iterator[tuple
 def _trims(view: ClusterSnapshot) -> Samples:
     for subject, group_id, stream, records in _records(view, view.cluster.knobs.streams.retention_ms):
         if not stream.consumer:
-            yield Sample(subject, records.oldest, view.has_steady_clocks and view.is_healthy([group_id]))
+            yield Sample(subject, records.oldest, view.is_healthy([group_id]))
 
 
 def _shipments(view: ClusterSnapshot) -> Samples:
-    for subject, _, stream, records in _records(view, view.cluster.knobs.archive.ship_interval_ms):
+    for subject, _, stream, records in _records(view):
         if stream.job_json and stream.state == pb.STREAM_ENABLED:
             job = Job.from_catalog(stream.job_json)
             if job.kind == kinds.RECOVERY:
-                yield Sample(subject, records.oldest, view.has_steady_clocks and view.can_run_workers)
+                yield Sample(subject, records.oldest, view.can_run_workers and not view.waits_for_archive)
 
 
 def _region_outboxes(view: ClusterSnapshot) -> Samples:
@@ -232,6 +252,7 @@ def _region_outboxes(view: ClusterSnapshot) -> Samples:
             groups = [table.global_table for table in view.catalog.tables if table.table_id == stream.table_id]
             states = [member.state for group in groups for member in group.members if member.state != pb.MEMBER_GONE]
             if len(states) > 1 and set(states) == {pb.MEMBER_ACTIVE}:
+                # The status reports a lost region, and replication that a link between regions has stalled.
                 yield Sample(subject, records.oldest, view.cluster.progress.are_regions_healthy())
 
 
@@ -249,8 +270,10 @@ def _one_off_jobs(view: ClusterSnapshot) -> Samples:
     """Sample backups and other one-off jobs, which may wait for each other and for index builds and encryption."""
     if jobs := [job for job in view.jobs if job.kind in _ONE_OFF]:
         saved = tuple(orjson.dumps(job.progress | {"problem": ""}) for job in jobs), _table_work(view)
-        is_healthy = view.can_run_workers and not any(_waits_for_learner(view, one) for one in view.catalog.tables)
         for job in jobs:
+            # A job that loads a table ends only when the table's indexes are built.
+            is_waiting = view.waits_for_space(job.kind) or (job.kind in _LOADS and view.is_waiting(_INDEX_BUILD))
+            is_healthy = view.can_run_workers and not (is_waiting or view.waits_for_archive)
             # ENCRYPT_ARCHIVE saves no progress, so use the last object written to the archive.
             written = next(reversed(view.cluster.objects.stored), "") if job.kind == kinds.ENCRYPT_ARCHIVE else ""
             yield Sample(f"{job.kind} {job.id}", (saved, written), is_healthy, job.lease_counter)
@@ -259,16 +282,21 @@ def _one_off_jobs(view: ClusterSnapshot) -> Samples:
 def _leases(view: ClusterSnapshot) -> Samples:
     """Sample long-running jobs. Each must be leased by a worker, which saves its progress with every renewal."""
     for job in (job for job in view.jobs if job.kind in (*_ENDLESS, *_TIMED)):
-        yield Sample(f"{job.kind} {job.id}/{job.revision}", job.renewals, view.can_run_workers, job.lease_counter)
+        uses_archive = job.kind not in (REPLICATION, *_CONSUMERS)
+        is_healthy = view.can_run_workers and not (uses_archive and view.waits_for_archive)
+        yield Sample(f"{job.kind} {job.id}/{job.revision}", job.renewals, is_healthy, job.lease_counter)
 
 
 def _scalers(view: ClusterSnapshot) -> Samples:
     for router_id, router in view.cluster.routers.items():
         scaler = router.process.core.cluster.part(Scaler) if router.process is not None else None
-        if scaler and any(used_ms > scaler._evaluated_until_ms for used_ms in scaler._last_used_ms.values()):
+        now_ms = router.clock.wall_ms()
+        if scaler and any(scaler._evaluated_until_ms < used_ms <= now_ms for used_ms in scaler._last_used_ms.values()):
             targets = (scaler._targets[key] for key in scaler._last_used_ms)
             if all(map(can_scale_out, targets)):
-                yield Sample(router_id, scaler._evaluated_until_ms, view.has_steady_clocks and view.has_routers)
+                yield Sample(
+                    router_id, scaler._evaluated_until_ms, router_id in view.running_routers and view.has_routers
+                )
 
 
 class WatchedJob(NamedTuple):
@@ -302,10 +330,12 @@ def rows(knobs: Knobs, settings: ClusterSettings) -> list[WatchedJob]:
         WatchedJob("backfill", _backfills, step_s, ()),
         WatchedJob("rewrite", _rewrites, step_s, ("encryption",)),
         WatchedJob("change", _table_changes, step_s + knobs.split_report_delay_s + knobs.vector_states_s, ("tables",)),
+        WatchedJob("purge", _purges, copy_s + knobs.split_report_delay_s, ("encryption",)),
+        WatchedJob("reset", _retired_ids, step_s + knobs.split_report_delay_s, ("tables",)),
         WatchedJob("transaction recovery", _transactions, step_s, ()),
         WatchedJob("expiry", _expiries, step_s + knobs.ttl_sweep_interval_ms / 1000, ("expiry",)),
         WatchedJob("trim", _trims, step_s + knobs.streams.retention_ms / 1000, ("tables",)),
-        WatchedJob("shipping", _shipments, worker_s + knobs.archive.ship_interval_ms / 1000, (kinds.RECOVERY,)),
+        WatchedJob("shipping", _shipments, worker_s + 2 * knobs.archive.ship_interval_ms / 1000, (kinds.RECOVERY,)),
         WatchedJob("region outbox", _region_outboxes, worker_s, (REPLICATION,)),
         WatchedJob("trigger", _triggers, worker_s, _CONSUMERS),
         WatchedJob("job", _one_off_jobs, worker_s, _ONE_OFF),

@@ -13,11 +13,12 @@ from dynamo.records import record_json
 from node.machine.state import PartitionState
 from replication.raft.replica import RaftReplica
 from services.jobs.table import Job, _job
-from simulation.knobs import Fault
 from simulation.process import Machine, Process
 from simulation.transactions import leaders_of
+from topology.catalog.encryption import is_encrypting
 from topology.catalog.tables import JOBS_TABLE, SYSTEM_REGION
 from topology.placement.assignment import CATALOG_PARTITION
+from topology.status.waiting import NO_REPLACEMENT, WaitingJob, waiting_jobs
 from wire import catalog_pb2 as pb
 
 if TYPE_CHECKING:
@@ -31,7 +32,6 @@ class ClusterSnapshot:
         self.catalog = cluster.newest_catalog() or pb.Catalog()
         self.leaders = leaders_of(cluster.machines)
         self.running = {name: one.process for name, one in cluster.machines.items() if one.process is not None}
-        self.has_steady_clocks = Fault.CLOCK_JUMP not in cluster.knobs.faults
         self._since_s: float = previous.now if previous else 0.0
         self._ran: dict[str, Process] = previous.running if previous else {}
 
@@ -64,6 +64,44 @@ class ClusterSnapshot:
         founder = ranges.founder_of(group_id)
         return [one for one in (*self.cluster.placement, *ranges.children) if ranges.founder_of(one) == founder]
 
+    # ------------------------------------------------------------------ what `trizone status` reports
+    @cached_property
+    def waiting_jobs(self) -> list[WaitingJob]:
+        return self._waiting_jobs(name for name, process in self.running.items() if not process.is_paused)
+
+    def is_waiting(self, job: str, partition: int | None = None, node: str | None = None) -> bool:
+        """Whether the status reports that the job waits for a part, and that part has really failed."""
+        waits = (wait for wait in self._justified_waits if (wait.job, wait.partition) == (job, partition))
+        return any(node in (None, wait.node) for wait in waits)
+
+    @cached_property
+    def _justified_waits(self) -> list[WaitingJob]:
+        # A node whose disk fails, or that has just restarted, counts as down before the status can show that.
+        waits = self._waiting_jobs(name for name in self.running if name in self._stable_nodes)
+        return [wait for wait in waits if wait.reason.startswith(NO_REPLACEMENT) or self._has_failed(wait.node)]
+
+    def _waiting_jobs(self, responding: Iterable[str]) -> list[WaitingJob]:
+        statuses = [status() for name in responding if (status := self.running[name].status) is not None]
+        encrypting = [table.name for table in self.catalog.tables if is_encrypting(table)]
+        return waiting_jobs(self.catalog, statuses, encrypting)
+
+    def _has_failed(self, node_id: str) -> bool:
+        is_cut = self.cluster.network.is_cut
+        has_cut_link = any(is_cut(node_id, peer) or is_cut(peer, node_id) for peer in self.running)
+        return has_cut_link or node_id not in self._stable_nodes or not self.have_space([node_id])
+
+    @cached_property
+    def waits_for_archive(self) -> bool:
+        """Whether the archive is failing, and a job has saved a problem, which the status shows."""
+        objects = self.cluster.objects
+        is_failing = self.now < max(objects.unavailable_until_s, objects.lossy_until_s)
+        return is_failing and any(job.progress.get("problem") for job in self.jobs)
+
+    def waits_for_space(self, kind: str) -> bool:
+        """Whether a disk is short of space, and a job of this kind has saved a problem, which the status shows."""
+        has_problem = any(job.kind == kind and job.progress.get("problem") for job in self.jobs)
+        return has_problem and not self.have_space(self.running)
+
     # ------------------------------------------------------------------ health
     def is_healthy(self, groups: Iterable[int] = (), nodes: Iterable[str] = ()) -> bool:
         """Whether `groups` and the catalog can commit, and their leaders and `nodes` are up and reach each other."""
@@ -72,10 +110,6 @@ class ClusterSnapshot:
             return False
         needed = {*nodes, *(self.leaders[one].node_id for one in groups)}
         return needed <= self._stable_nodes and all(self._reaches(*pair) for pair in combinations(needed, 2))
-
-    def can_replicate(self, group_id: int, nodes: Iterable[str]) -> bool:
-        """Whether a group's leader has a working link of its own to each of `nodes`, as Raft's messages need."""
-        return all(self._is_linked(self.leaders[group_id].node_id, node_id) for node_id in nodes)
 
     def have_space(self, nodes: Iterable[str]) -> bool:
         processes = (self.running[one] for one in nodes if one in self.running)
@@ -88,20 +122,25 @@ class ClusterSnapshot:
 
     @cached_property
     def can_serve(self) -> bool:
+        """Whether every group can commit (known limit "No majority")."""
         return self.is_healthy(partition.id for partition in self.catalog.partitions)
 
     @cached_property
     def can_run_workers(self) -> bool:
-        """Whether all partitions, routers and workers and the archive are healthy, and every disk has space."""
+        """Whether all partitions can serve, and some router and its worker are running (known limit "No router")."""
         workers = self.cluster.progress.workers
-        return workers is not None and workers.are_healthy and self.has_routers and self.have_space(self.running)
+        return workers is not None and any(map(workers.can_work, self.running_routers)) and self.has_routers
+
+    @cached_property
+    def running_routers(self) -> list[str]:
+        routers = self.cluster.routers.items()
+        return [name for name, router in routers if router.process is not None and not router.process.is_paused]
 
     @cached_property
     def has_routers(self) -> bool:
-        """Whether every router is running and can reach every partition."""
-        routers, leaders = self.cluster.routers, {leader.node_id for leader in self.leaders.values()}
-        are_running = all(one.process is not None and not one.process.is_paused for one in routers.values())
-        return self.can_serve and are_running and all(self._reaches(*pair) for pair in product(routers, leaders))
+        """Whether some router is running, and every running router can reach every partition."""
+        routers, leaders = self.running_routers, {leader.node_id for leader in self.leaders.values()}
+        return self.can_serve and bool(routers) and all(self._reaches(*pair) for pair in product(routers, leaders))
 
     def rebuilding(self, group_id: int) -> Iterator[Process]:
         for process in self.running.values():

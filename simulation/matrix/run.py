@@ -179,9 +179,7 @@ class _Run:
         if (reason := next(self.activity.pending(), "")) or self.activity.has_job_ended():
             return reason
         needed = set(victim).intersection(self.activity.needs)
-        if needed and any(
-            job.node in needed for job in getattr(ClusterSnapshot(self.cluster, None), "waiting_jobs", ())
-        ):
+        if needed and any(job.node in needed for job in ClusterSnapshot(self.cluster, None).waiting_jobs):
             self.situations.append(WAITS)
             return ""
         return "the job has not ended"

@@ -20,6 +20,7 @@ class Probe(Workload):
         await concurrently(self._probe_key(number) for number in range(_KEYS))
 
     async def _probe_key(self, number: int) -> None:
-        router_id, key = ROUTERS[number % len(ROUTERS)], {"k": {"S": f"probe{number}"}}
+        routers = [router_id for router_id in ROUTERS if not self.clients.routers[router_id].is_kept_down]
+        router_id, key = routers[number % len(routers)], {"k": {"S": f"probe{number}"}}
         await self.send_until_ok(router_id, "PutItem", {"TableName": _TABLE, "Item": key})
         await self.send_until_ok(router_id, "GetItem", {"TableName": _TABLE, "Key": key, "ConsistentRead": True})

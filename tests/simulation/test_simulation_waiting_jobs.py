@@ -1,0 +1,207 @@
+"""While one part stays failed, each job continues or is reported as waiting. Otherwise the watcher fails the run."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import pytest
+from scripted_cluster import ScriptedCluster
+
+from node.background import lifecycle, streams
+from node.membership.planner import Planner
+from services.jobs import leases
+from simulation.faults import Faults
+from simulation.knobs import Encryption, Fault, Load
+from simulation.liveness.last_phase import LastPhase
+from simulation.liveness.view import ClusterSnapshot
+from simulation.workloads.base import key_schema, table_shape
+from simulation.world import Violation
+from topology.base.job_kinds import RECOVERY
+from topology.catalog import reset
+from topology.placement import splits
+from topology.placement.moves import find
+from topology.settings.cluster import MembershipSettings, StreamSettings
+from wire import catalog_pb2 as pb
+
+pytestmark = pytest.mark.simulation
+
+StartCluster = Callable[..., ScriptedCluster]
+TABLE = "Notes"
+HOUR_MS = 3_600_000
+
+
+@pytest.fixture
+def start_cluster() -> Iterator[StartCluster]:
+    clusters: list[ScriptedCluster] = []
+
+    def start(**knobs: Any) -> ScriptedCluster:
+        clusters.append(cluster := ScriptedCluster(partitions=1, **knobs))
+        cluster.start()
+        cluster.settle()
+        cluster.request("CreateTable", TableName=TABLE, **table_shape(("k",)))
+        cluster.settle()
+        cluster.request("PutItem", TableName=TABLE, Item={"k": {"S": "note"}, "v": {"S": "text"}})
+        return cluster
+
+    yield start
+    for cluster in clusters:
+        cluster.end()
+
+
+def kill(cluster: ScriptedCluster, node_id: str) -> None:
+    cluster.machines[node_id].is_kept_down = True
+    cluster.machines[node_id].crash(power_loss=False)
+
+
+def kill_follower(cluster: ScriptedCluster) -> str:
+    # Until the catalog's leader has a report from every node.
+    cluster.run_for(1.0)
+    victim = min(cluster.machines.keys() - cluster.leaders().values())
+    kill(cluster, victim)
+    return victim
+
+
+def waits(cluster: ScriptedCluster) -> set[tuple[str, str]]:
+    return {(job.job, job.node) for job in ClusterSnapshot(cluster, None).waiting_jobs}
+
+
+def add_index(cluster: ScriptedCluster) -> None:
+    index = {"IndexName": "by-value", "KeySchema": key_schema(("v",)), "Projection": {"ProjectionType": "ALL"}}
+    attributes = table_shape(("v",))["AttributeDefinitions"]
+    updates = [{"Create": index}]
+    cluster.request(
+        "UpdateTable", TableName=TABLE, AttributeDefinitions=attributes, GlobalSecondaryIndexUpdates=updates
+    )
+
+
+@pytest.mark.fast
+def test_a_move_to_a_dead_node_makes_way_for_a_split_and_ends_when_the_node_returns(
+    start_cluster: StartCluster,
+) -> None:
+    cluster = start_cluster(machines=4)
+    operator = Faults(cluster).operator
+
+    def partition() -> pb.Partition:
+        return find(cluster.newest_catalog(), 1)
+
+    (destination,) = cluster.machines.keys() - set(partition().replicas)
+    kill(cluster, destination)
+    operator.move(1)
+    cluster.poll_until(lambda: ("move", destination) in waits(cluster))
+    cluster.run_for(2.0)
+    operator.split(1, splits.middle_of(cluster.newest_catalog(), 1))
+    cluster.poll_until(lambda: ("split", destination) in waits(cluster))
+    cluster.poll_until(lambda: find(cluster.newest_catalog(), 2))
+    assert destination in partition().target_replicas
+    cluster.machines[destination].is_kept_down = False
+    cluster.machines[destination].start()
+    cluster.settle()
+    assert destination in partition().replicas
+    assert not waits(cluster)
+
+
+def test_a_purge_that_waits_for_a_dead_node_is_reported_and_holds_up_no_other_change(
+    start_cluster: StartCluster,
+) -> None:
+    cluster = start_cluster(loads=(Load.BACKUPS,), encryption=Encryption.KEY_LATER)
+    cluster.start_workers()
+    victim = kill_follower(cluster)
+    cluster.run_for(2.0)
+    cluster.request("UpdateTable", TableName=TABLE, SSESpecification={"Enabled": True})
+
+    def tables() -> dict[str, pb.Table]:
+        return {table.name: table for table in cluster.newest_catalog().tables}
+
+    cluster.poll_until(lambda: tables()[TABLE].encryption == pb.ENCRYPTION_PURGING)
+    assert ("encryption", victim) in waits(cluster)
+    add_index(cluster)
+    cluster.poll_until(lambda: [index.state for index in tables()[TABLE].indexes] == [pb.INDEX_ACTIVE])
+    arn = cluster.request("CreateBackup", TableName=TABLE, BackupName="daily")["BackupDetails"]["BackupArn"]
+    cluster.poll_until(lambda: "AVAILABLE" in str(cluster.request("DescribeBackup", BackupArn=arn)))
+    cluster.request("RestoreTableFromBackup", TargetTableName="Copy", BackupArn=arn)
+    cluster.poll_until(lambda: tables()["Copy"].state == pb.TABLE_ACTIVE)
+    assert (tables()["Copy"].encryption, tables()[TABLE].encryption) == (pb.ENCRYPTED, pb.ENCRYPTION_PURGING)
+    cluster.request("DeleteTable", TableName=TABLE)
+    cluster.poll_until(lambda: TABLE not in tables())
+
+
+# ------------------------------------------------------------------ seeded defects
+def test_the_watcher_notices_an_index_that_waits_for_a_dead_node(
+    start_cluster: StartCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster = start_cluster()
+    monkeypatch.setattr(lifecycle, "REPORT_TIMEOUT_S", math.inf)
+    kill_follower(cluster)
+    add_index(cluster)
+    with pytest.raises(Violation, match="the change of table"):
+        cluster.run_for(30.0)
+
+
+def test_the_watcher_notices_a_loss_that_is_not_detected_while_a_second_node_is_down(
+    start_cluster: StartCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    membership = MembershipSettings().model_copy(update={"replace_after_ms": 2000})
+    cluster = start_cluster(machines=4, membership=membership)
+    monkeypatch.setattr(Planner, "_losses", lambda *_: [])
+    # These two share an AZ.
+    cluster.machines["n4"].retire()
+    kill(cluster, "n1")
+    with pytest.raises(Violation, match="the detection of the loss of n4"):
+        cluster.run_for(30.0)
+
+
+@pytest.mark.parametrize("has_defect", [False, True])
+def test_the_watcher_notices_a_job_that_stays_with_a_dead_router(
+    start_cluster: StartCluster, monkeypatch: pytest.MonkeyPatch, has_defect: bool
+) -> None:
+    cluster = start_cluster(loads=(Load.BACKUPS,))
+    cluster.start_workers()
+    enable = {"PointInTimeRecoveryEnabled": True}
+    cluster.request("UpdateContinuousBackups", TableName=TABLE, PointInTimeRecoverySpecification=enable)
+
+    def owner() -> str:
+        return next((job.owner for job in ClusterSnapshot(cluster, None).jobs if job.kind == RECOVERY), "")
+
+    cluster.poll_until(owner)
+    router = cluster.routers[owner()]
+    router.is_kept_down = True
+    router.crash()
+    if has_defect:
+        monkeypatch.setattr(leases.LeaseWatch, "free", lambda *_: [])
+        with pytest.raises(Violation, match="the lease of"):
+            cluster.run_for(45.0)
+    else:
+        cluster.poll_until(lambda: owner() not in ("", router.router_id))
+
+
+def test_the_watcher_notices_a_missing_trim_after_a_clock_jump(
+    start_cluster: StartCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    short = StreamSettings().model_copy(update={"retention_ms": 1000})
+    cluster = start_cluster(faults=(Fault.CLOCK_JUMP,), streams=short)
+    stream = {"StreamEnabled": True, "StreamViewType": "KEYS_ONLY"}
+    cluster.request("UpdateTable", TableName=TABLE, StreamSpecification=stream)
+    cluster.run_for(2.0)
+    monkeypatch.setattr(streams.StreamAges, "aged_position", lambda *_, **__: 0)
+    cluster.request("PutItem", TableName=TABLE, Item={"k": {"S": "second"}})
+    cluster.machines[cluster.leaders()[1]].clock.jump(HOUR_MS)
+    with pytest.raises(Violation, match="the trim of"):
+        cluster.run_for(30.0)
+
+
+@pytest.mark.parametrize("has_defect", [False, True])
+def test_the_last_phase_notices_rows_that_a_reset_never_drops(
+    start_cluster: StartCluster, monkeypatch: pytest.MonkeyPatch, has_defect: bool
+) -> None:
+    cluster = start_cluster(faults=(Fault.CLOCK_JUMP,), ttl_sweep_interval_ms=1000)
+    cluster.machines["n2"].clock.jump(HOUR_MS)
+    phase = LastPhase(cluster, cluster.context, pause_s=0.1)
+    if has_defect:
+        monkeypatch.setattr(reset, "forget_retired", lambda *_: False)
+        with pytest.raises(Violation, match="the reset of id"):
+            cluster.complete(phase.run())
+    else:
+        cluster.complete(phase.run())
+        assert TABLE not in [table.name for table in cluster.newest_catalog().tables]
