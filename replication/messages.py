@@ -68,6 +68,15 @@ class Kind(enum.IntEnum):
     LOG_SURVEY_RESPONSE = 32
     # Like VOTE_REQUEST, but the candidate needs the vote of every voter.
     RECOVERY_VOTE_REQUEST = 33
+    # Before a transfer, the leader checks that the target could win. If the leader's vote is not enough for that, the
+    # target polls the other voters. TRANSFER_OK is the response to both.
+    TRANSFER_CHECK = 40
+    TRANSFER_POLL = 41
+    TRANSFER_OK = 42
+    # A node that has missed a split asks a replica of the child for the position of the Split entry in the log of the
+    # group `parent`. The response has it in (`index`, `log_term`), or 0 if the responder does not know it.
+    SPLIT_QUERY = 43
+    SPLIT_POSITION = 44
 
 
 # The messages that are accepted only from members.
@@ -75,7 +84,7 @@ RESPONSES: Final = frozenset(
     (
         *(Kind.APPEND_OK, Kind.APPEND_REJECTED, Kind.STALE_TERM, Kind.SNAPSHOT_ACK),
         *(Kind.VOTE_GRANTED, Kind.PRE_VOTE_GRANTED, Kind.TIMEOUT_NOW_REFUSED, Kind.LOG_SURVEY_RESPONSE),
-        *(Kind.REBUILD_REQUEST, Kind.REBUILD_CHECK_OK),
+        *(Kind.REBUILD_REQUEST, Kind.REBUILD_CHECK_OK, Kind.TRANSFER_OK),
     )
 )
 # The wire format has one `flag` and one `sequence` for all kinds. These tables map each kind to the Message attribute
@@ -103,6 +112,8 @@ SEQUENCE_FIELDS: Final = {
     Kind.REBUILD_CHECK: "check_round",
     Kind.REBUILD_CHECK_OK: "check_round",
     Kind.LOG_SURVEY_RESPONSE: "log_condition",
+    Kind.SPLIT_QUERY: "parent",
+    Kind.SPLIT_POSITION: "parent",
 }
 # A record of APPENDS: group, term (also the entry's), index and term of the previous entry, commit index.
 SHARED_APPEND: Final = struct.Struct("<IQQQQ")
@@ -141,6 +152,7 @@ class Message:
         is_accepted: bool = False,
         nonce: int = 0,
         check_round: int = 0,
+        parent: int = 0,
     ) -> None:
         self.kind = kind
         self.term = term
@@ -179,6 +191,7 @@ class Message:
         # Identifies one rebuild of a replica. An intact voter sends 0. On the wire, a vote carries it in `index`.
         self.nonce = nonce
         self.check_round = check_round
+        self.parent = parent
 
     def __repr__(self) -> str:
         names = [fields[self.kind] for fields in (SEQUENCE_FIELDS, FLAG_FIELDS) if self.kind in fields]

@@ -156,21 +156,21 @@ class Faults:
         self._splitter.finish(world)
         self.key_changes.finish(world)
 
-    def heal_majority(self) -> bool:
+    def heal_majority(self) -> list[Machine] | None:
         """Stop injecting faults, and heal all machines except a minority that no group needs for its quorum.
 
-        Returns False, without healing anything, if no such minority can be chosen.
+        Returns that minority, or None, without healing anything, if none can be chosen.
         """
         minority = choose_faulty_minority(self._cluster, self._randomness)
         if minority is None:
-            return False
+            return None
         self._world.trace_event(f"faults end, except on {[machine.node_id for machine in minority]}")
         self._heal(minority)
         for machine in minority:
             keep_faulty(self._cluster, machine, self._randomness)
             self._cluster.checks.situations.add(MINORITY_BROKEN)
         self._add_lasting_faults(minority)
-        return True
+        return minority
 
     def _add_lasting_faults(self, minority: list[Machine]) -> None:
         """Until `stop`, some seeds also lose a router with its worker, and the free space of the faulty machines."""

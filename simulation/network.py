@@ -130,6 +130,10 @@ class Network:
         stream = self._streams.get((source, target))
         return stream is not None and stream.is_up
 
+    def is_working(self, source: str, target: str) -> bool:
+        """Whether the stream is up and has not broken. Its sender may notice a break only later."""
+        return self.is_connected(source, target) and not self._streams[source, target].is_broken
+
     def backlog_s(self, source: str, target: str) -> float:
         """Return the time until everything that `source` has sent to `target` has arrived."""
         stream = self._streams.get((source, target))

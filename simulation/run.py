@@ -29,7 +29,7 @@ from simulation.knobs import (
     with_transactions,
 )
 from simulation.liveness.last_phase import LastPhase
-from simulation.liveness.majority import progress_bound_s
+from simulation.liveness.majority import check_service
 from simulation.log_events import captured_logs
 from simulation.regions.run import RegionsRun
 from simulation.report import Report, new_report
@@ -41,6 +41,8 @@ from simulation.world import Violation, World
 
 # Seconds at pace 1 for which clients continue after the faults end.
 AFTER_FAULTS_S = 1.5
+# Seconds at pace 1 for which a healed majority must serve without a new term. Core runs are cheaper, and wait longer.
+_STEADY_S = 0.8
 
 
 def knobs_of(world: World, only: str = "", splits: bool | None = None) -> Knobs:
@@ -78,10 +80,8 @@ class Run:
         if self.knobs.has_workers:
             self.workers.begin()
         world.run_until(self.knobs.faults_end_s)
-        if self.knobs.faults and self.faults.heal_majority():
-            bound_s = progress_bound_s(self.knobs) + 2 * self.knobs.client_timeout_s
-            probing = self._probe.write_and_read()
-            workloads.complete({self._probe: probing}, bound_s, "write and read with a majority healed")
+        if self.knobs.faults and (faulty := self.faults.heal_majority()) is not None:
+            check_service(self.cluster, faulty, self._write_and_read, _STEADY_S * pace)
             self.cluster.progress.wait_for_progress()
         self.faults.stop()
         self.workers.heal()
@@ -102,6 +102,10 @@ class Run:
         if last.is_chosen:
             bound_s = self.knobs.convergence_bound_s + self.knobs.jobs_bound_s + self.knobs.ttl_sweep_interval_ms / 1000
             workloads.complete({last: last.run()}, bound_s, "expire an item and reset the cluster")
+
+    def _write_and_read(self, bound_s: float) -> None:
+        probing = self._probe.write_and_read()
+        self.workloads.complete({self._probe: probing}, bound_s, "write and read with a majority healed")
 
     def report(self, violation: str) -> Report:
         report = new_report(self.world, self.knobs, violation)

@@ -81,6 +81,10 @@ RELAY_LEVEL = 12
 CHANGE_IDS_LEVEL = 12
 # The status of a node reports that its disk hangs.
 HUNG_DISKS_LEVEL = 12
+# A leader checks that the target of a leadership transfer could win (TRANSFER_CHECK to TRANSFER_OK).
+TRANSFER_CHECK_LEVEL = 12
+# A node that has missed a split asks the child's replicas about it (SPLIT_QUERY and SPLIT_POSITION).
+SPLIT_QUERY_LEVEL = 12
 
 # The level that each CatalogCommand requires. An older catalog replica would ignore an unknown command and diverge.
 # `set_level` requires none, because it is proposed only when every process supports the new level.

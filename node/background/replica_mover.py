@@ -31,7 +31,7 @@ CHECK_INTERVAL_S = 0.1
 QUIET_INTERVAL_S = 0.5
 # How often a replica that the catalog no longer lists asks its group whether it is still a member.
 QUERY_INTERVAL_S = 1.0
-# A leadership transfer pauses writes, so a failed one is not retried immediately.
+# A leadership transfer may pause writes, so a failed one is not retried immediately.
 TRANSFER_RETRY_S = 2.0
 
 
@@ -118,14 +118,16 @@ class ReplicaDaemon:
     def _transfer(self, move: MoveProgress, group: RaftReplica, step: TransferLeadership, now: float) -> str | None:
         if not step.targets:
             return "none of the remaining replicas has caught up enough to become leader"
-        target = next(filter(self._routers_reach, step.targets), None)
-        if target is None:
+        targets = list(filter(self._routers_reach, step.targets))
+        if not targets:
             return "none of the remaining replicas has confirmed that the routers reach it"
         if now - move.transferred_at >= TRANSFER_RETRY_S:
-            move.transferred_at = now
+            # The targets take turns, because the best one may be unable to reach a majority.
+            target = targets[move.transfers % len(targets)]
+            move.transferred_at, move.transfers = now, move.transfers + 1
             log.info("leadership_hand_over", partition=group.group_id, target=target)
             self._host.start_transfer(group.group_id, target)
-        return None
+        return "none of the remaining replicas could be elected leader" if move.transfers > len(targets) else None
 
     def _change(self, group: RaftReplica, change: MembershipChange) -> str | None:
         """Propose a membership change. Return the reason if it is rejected, otherwise None."""

@@ -38,6 +38,7 @@ from runtime.logs import get_logger
 from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2, data_pb2
 from wire.data_pb2 import READ_COLOCATED
+from wire.levels import SPLIT_QUERY_LEVEL
 from wire.operation_kinds import EVENTUAL_READS, STRONG_READS
 from wire.partition_messages import PartitionMessage
 
@@ -192,22 +193,29 @@ class NodeHost:
             if self._turns.strong_reads.receive(sender, message, self._monotonic()):
                 self._turns.kick()
             return
+        if kind is Kind.SPLIT_QUERY or kind is Kind.SPLIT_POSITION:
+            self.manager.missed_splits.receive(sender, group_id, message)
+            return
         group = self._groups.get(group_id)
         if group is None:
             self.manager.births.apply_committed_splits()
             group = self._groups.get(group_id)
         if group is None:
             if not self.replicas.may_open(group_id, kind):
+                if self.level >= SPLIT_QUERY_LEVEL:
+                    self.manager.missed_splits.message_dropped(sender, group_id, kind)
                 return
             log.info("replica_opened", partition=group_id, leader=sender, term=message.term)
             group = self.manager.open(group_id, ())
         if kind is Kind.SNAPSHOT_CHUNK:
-            # The leader retries a dropped chunk later. The catalog and single-chunk snapshots are too small to matter.
+            # The catalog and single-chunk snapshots are too small to matter.
             is_exempt = group_id == CATALOG_PARTITION or (message.is_last_chunk and message.chunk_number == 0)
-            is_peer_down = not self.directory.peers.keys() <= self.manager.connected_peers.keys()
-            if not (is_exempt or self.space.admit_snapshot(is_peer_down=is_peer_down)):
+            if not (is_exempt or self._admit_snapshot()):
+                group.follower.chunk_dropped(message)
                 return
             self.metrics.snapshot_bytes.inc(len(message.chunk))
+        elif kind is Kind.HEARTBEAT and group.follower.has_dropped_chunk and self._admit_snapshot():
+            group.follower.restart_snapshot(sender)
         group.receive(sender, message)
         if group.wants_tick_after(kind):
             self._turns.dirty.add(group_id)
@@ -217,6 +225,10 @@ class NodeHost:
             return  # this acknowledgement does not commit anything yet
         self._turns.arrivals += 1
         self._turns.kick()
+
+    def _admit_snapshot(self) -> bool:
+        is_peer_down = not self.directory.peers.keys() <= self.manager.connected_peers.keys()
+        return self.space.admit_snapshot(is_peer_down=is_peer_down)
 
     def _partition_message_arrived(self, sender: str, group_id: int, message: PartitionMessage) -> None:
         self.quiescence.end()

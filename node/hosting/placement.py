@@ -20,7 +20,7 @@ from wire import catalog_pb2
 
 # The messages that a leader sends to the members of its group.
 _OPENING = frozenset((Kind.APPEND, Kind.HEARTBEAT, Kind.SNAPSHOT_CHUNK))
-_OPENING_OR_ELECTING = _OPENING | {Kind.PRE_VOTE_REQUEST, Kind.VOTE_REQUEST}
+OPENING_OR_ELECTING = _OPENING | {Kind.PRE_VOTE_REQUEST, Kind.VOTE_REQUEST}
 # For each group on this node, the children of the splits that it has applied, with their initial voters.
 Children = Mapping[int, Mapping[int, Sequence[str]]]
 
@@ -63,23 +63,27 @@ class Placement:
         quorum loss needs every voter. A marked node therefore trusts the sender rather than the catalog, because the
         catalog may be unavailable or may have lost the record of a move.
         """
-        is_needed = is_marked and kind in _OPENING_OR_ELECTING
+        is_needed = is_marked and kind in OPENING_OR_ELECTING
         if group_id in self._placed:
             return is_needed or (kind in _OPENING and group_id in self._named)
         # A child's first election may need the vote of a node that never applied the parent's Split entry.
-        if kind not in _OPENING_OR_ELECTING:
+        if kind not in OPENING_OR_ELECTING:
             return False
         if group_id not in self.memberships:
             return any(self._node_id in applied.get(group_id, ()) for applied in children.values())
-        return (is_needed or group_id in self._named) and not self._awaits_split(group_id, children)
+        return (is_needed or group_id in self._named) and self._unsplit_ancestor(group_id, children) is None
 
-    def _awaits_split(self, group_id: int, children: Children) -> bool:
-        """Whether an ancestor partition on this node has yet to apply the split that leads to this group."""
+    def awaited_ancestor(self, group_id: int, children: Children) -> int | None:
+        """Return the partition whose split is all that keeps this node from opening a replica of the group, if any."""
+        return self._unsplit_ancestor(group_id, children) if group_id in self._named else None
+
+    def _unsplit_ancestor(self, group_id: int, children: Children) -> int | None:
+        """Return the ancestor partition on this node that has yet to apply the split that leads to this group."""
         while (parent := self._parents.get(group_id)) is not None:
             if parent in children:
-                return group_id not in children[parent]
+                return None if group_id in children[parent] else parent
             group_id = parent
-        return False
+        return None
 
     def unplaced(self, held: Iterable[int]) -> list[int]:
         """Return the groups in `held` that the catalog places only on other nodes."""

@@ -283,7 +283,8 @@ class Replica:
         if self.leadership is None and group.is_ready_leader:
             self.leadership = Leadership(self._leader_parts)
             self.on_ready_to_lead()
-        if transfer.is_in_progress:
+        transfer.pause_if_electable(now)
+        if transfer.paused_until:
             group.ship(is_busy=is_busy, to_all=True)
             return transfer.advance(now, is_idle=self.leadership is None or not self.leadership.proposals.in_flight)
         group.ship(is_busy=is_busy)

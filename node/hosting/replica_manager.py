@@ -9,13 +9,15 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from node.hosting.child_replicas import ChildBirths
+from node.hosting.missed_splits import MissedSplits
+from node.hosting.replica import Replica
 from node.hosting.replica_registry import NodeParts, Replicas
 from node.hosting.routers import Routers
 from node.hosting.syncs import Syncs
 from node.storage.identity import raise_format
 from replication.batching.appends import SharedAppends
 from replication.raft.replica import RaftReplica
-from wire.levels import SHARED_APPENDS_LEVEL
+from wire.levels import SHARED_APPENDS_LEVEL, TRANSFER_CHECK_LEVEL
 
 
 class ReplicaManager:
@@ -35,19 +37,21 @@ class ReplicaManager:
         self.connected_peers: dict[str, None] = {}
         self.on_catalog_changed: Callable[[], None] = lambda: None
         self.births = ChildBirths(parts, replicas, self.open)
+        self.missed_splits = MissedSplits(parts, replicas, self.open)
 
     def open(self, group_id: int, first_voters: tuple[str, ...]) -> RaftReplica:
         replica = self._replicas.open(group_id, first_voters)
         group, replica.state.births = replica.group, self.births
         self._routers.update_replicas((group,))
-        self._enable_shared_appends(group)
+        self._enable_features(replica)
         for peer in self.connected_peers:
             group.peer_connected(peer)
         return group
 
-    def _enable_shared_appends(self, group: RaftReplica) -> None:
+    def _enable_features(self, replica: Replica) -> None:
+        replica.transfer.can_check = self.level >= TRANSFER_CHECK_LEVEL
         if self.level >= SHARED_APPENDS_LEVEL:
-            group.share_appends(self._shared_appends.add)
+            replica.group.share_appends(self._shared_appends.add)
 
     def close(self, group_id: int) -> None:
         """Delete a replica that has left this node. Call it in a turn, before the batch is written."""
@@ -66,8 +70,8 @@ class ReplicaManager:
             if catalog.level > self.level:
                 self.level, needs_turn = catalog.level, True
                 raise_format(self._store, self.level)
-                for group in self._replicas.groups.values():
-                    self._enable_shared_appends(group)
+                for replica in self._replicas.values():
+                    self._enable_features(replica)
             self._routers.publish_catalog(catalog)
             needs_turn = self._replicas.take_catalog(catalog) or needs_turn
             needs_turn = self._directory.take(catalog) or needs_turn or bool(self._replicas.unplaced)

@@ -16,7 +16,7 @@ from node.base.memory_budget import shared_by
 from node.base.transaction_statistics import TransactionStatistics
 from node.hosting.known_catalog import KnownCatalog
 from node.hosting.node_directory import NodeDirectory
-from node.hosting.placement import Placement
+from node.hosting.placement import Children, Placement
 from node.hosting.replica import Replica
 from node.indexing.partition_map import ClusterView
 from node.leader.admission import NodeWrites
@@ -106,13 +106,20 @@ class Replicas(dict[int, Replica]):
     def history_bytes(self) -> int:
         return sum(replica.state.history.size_bytes for replica in self.values())
 
-    def may_open(self, group_id: int, kind: Kind) -> bool:
-        children = {
+    def _children(self) -> Children:
+        return {
             one: {split.child: split.voters[:] for split in replica.state.lineage.record.children}
             for one, replica in self.items()
         }
+
+    def may_open(self, group_id: int, kind: Kind) -> bool:
         is_marked = read_mark(self._parts.store, group_id) is not None
-        return self._placement.may_open(group_id, kind, children, is_marked=is_marked)
+        return self._placement.may_open(group_id, kind, self._children(), is_marked=is_marked)
+
+    def awaited_ancestor(self, group_id: int) -> Replica | None:
+        """Return the replica whose unapplied split keeps this node from opening a replica of the group, if any."""
+        ancestor = None if group_id in self else self._placement.awaited_ancestor(group_id, self._children())
+        return None if ancestor is None else self[ancestor]
 
     def open(self, group_id: int, first_voters: tuple[str, ...]) -> Replica:
         """Open a group's replica from the store, or create an empty one."""

@@ -92,6 +92,7 @@ class MoveProgress:
     # When the background task first saw this leadership, or None if it has not yet.
     since: float | None = None
     transferred_at: float = -math.inf
+    transfers: int = 0
     # Why the move was blocked at the last poll. It is kept so that a reason is not logged at every poll.
     logged_reason: str | None = None
 

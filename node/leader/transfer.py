@@ -1,4 +1,7 @@
-"""Transfers leadership to another replica. New work is paused until the target has the whole log.
+"""Transfers leadership to another replica, in two steps.
+
+First the target confirms that it could win the election, while this leader keeps serving. Then new work is paused until
+the target has the whole log and takes over.
 
 Invariant: the pause always ends, whether the transfer succeeds, is refused, times out or the leadership is lost.
 """
@@ -9,18 +12,33 @@ from typing import Final
 
 from replication.raft.replica import RaftReplica
 
-# The longest time for which a transfer pauses new work. After that, this leader resumes.
+# How long the target has to confirm that it could win.
+TRANSFER_CHECK_S: Final = 1.0
+# How long new work is paused for the target to catch up, and again for its campaign. After that, this leader resumes.
 TRANSFER_PAUSE_S: Final = 0.5
 # A leader with a hung disk starts a transfer at most this often, so that it still serves cached items in between.
 HAND_OVER_RETRY_S: Final = 1.0
 
 
 class Transfer:
-    __slots__ = ("_can_commit", "_group", "_hand_over_at", "_is_invited", "_refused", "_target", "paused_until")
+    __slots__ = (
+        "_can_commit",
+        "_checking_until",
+        "_group",
+        "_hand_over_at",
+        "_is_invited",
+        "_refused",
+        "_target",
+        "can_check",
+        "paused_until",
+    )
 
     def __init__(self, group: RaftReplica) -> None:
         self._group = group
-        # New work waits until this time. 0 if no transfer is in progress.
+        # Whether every node supports the first step. Otherwise every voter is assumed to be able to win.
+        self.can_check = False
+        # The deadlines of the two steps. Each is 0 unless its step is in progress.
+        self._checking_until = 0.0
         self.paused_until = 0.0
         self._target: str | None = None
         self._is_invited = False
@@ -31,15 +49,22 @@ class Transfer:
 
     @property
     def is_in_progress(self) -> bool:
-        return self.paused_until > 0.0
+        return self.paused_until > 0.0 or self._checking_until > 0.0
 
     def start(self, now: float, target: str | None, *, can_commit: bool = True) -> None:
         """Start a transfer to `target`, or if that is None, to any replica that has the whole log."""
-        if self._group.is_leader and not self.paused_until:
-            self.paused_until = now + TRANSFER_PAUSE_S
-            self._target = target
-            self._is_invited = False
-            self._can_commit = can_commit
+        leader = self._group.leader
+        if leader is None or self.paused_until:
+            return
+        if not self._checking_until:
+            leader.electable.clear()
+        self._target, self._is_invited, self._checking_until = target, False, now + TRANSFER_CHECK_S
+        self._can_commit = can_commit
+        if self.can_check:
+            leader.check_transfer(target)
+        else:
+            leader.electable.update(self._group.members.other_voters)
+        self.pause_if_electable(now)
 
     def try_hand_over(self, now: float, *, can_commit: bool) -> bool:
         """Start a transfer because the disk hangs, if a follower could take over. Return whether one was started.
@@ -55,15 +80,32 @@ class Transfer:
         self.start(now, None, can_commit=can_commit)
         return True
 
+    def _candidates(self) -> list[str]:
+        leader = self._group.leader
+        return [] if leader is None else [voter for voter in sorted(leader.electable) if self._target in (None, voter)]
+
+    def pause_if_electable(self, now: float) -> None:
+        """End the first step if a target has confirmed, or if none has in time. Called in every turn."""
+        if not self._checking_until:
+            return
+        if self._candidates():
+            self.paused_until = now + TRANSFER_PAUSE_S
+        if self.paused_until or now >= self._checking_until or not self._group.is_leader:
+            self._checking_until = 0.0
+
     def advance(self, now: float, *, is_idle: bool) -> bool:
-        """Invite the target to campaign once no entries are in flight (`is_idle`). Called in every turn.
+        """Invite the target to campaign once no entries are in flight (`is_idle`). Called in every turn of the pause.
 
         Returns True when the transfer is over, so that the paused work gets a turn.
         """
         group, refused = self._group, self._group.members.refused_transfer
         awaits_response = self._is_invited and refused <= self._refused
         if (is_idle or not self._can_commit) and not awaits_response and now < self.paused_until:
-            self._is_invited, self._refused = group.transfer_leadership(self._target), refused
+            self._is_invited = any(group.transfer_leadership(voter) for voter in self._candidates())
+            self._refused = refused
+            if self._is_invited:
+                # A write that is appended before the target's vote request arrives would make the target lose.
+                self.paused_until = now + TRANSFER_PAUSE_S
         is_refused = self._target in refused or (bool(refused) and group.is_transfer_refused_by_all())
         if now >= self.paused_until or is_refused or not group.is_leader:
             self.paused_until = 0.0

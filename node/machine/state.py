@@ -145,7 +145,7 @@ class PartitionState:
             raise UnreadableEntry(f"partition {self.group_id} index {index}: unsupported entry version {version}")
         if version >= STREAM_ENTRY_VERSION or self._read_prefix is not self._prefix:
             # The history reads from the store, so an installed snapshot and earlier entries must be written first.
-            self._write_batch()
+            self.write_batch_now()
             were_strong = set(self.history.strong_tables)
             for command in entry.stream_commands:
                 self.history.apply(command, entry.hybrid_time)
@@ -181,7 +181,7 @@ class PartitionState:
             start, end = keyspace.table_range(table_id)
             self._store.delete_range(_DATA, prefix + start, prefix + end)
 
-    def _write_batch(self) -> None:
+    def write_batch_now(self) -> None:
         """Write the store's batch now, instead of at the end of the turn."""
         for state in self.sharing_batch():
             state.flush()
@@ -197,7 +197,7 @@ class PartitionState:
         births = self.births
         creates_child = births is not None and births.begin(self.group_id, split)
         split_state(self._generation, self.history, self._shared, split, creates_child=creates_child)
-        self._write_batch()
+        self.write_batch_now()
         if births is not None and creates_child:
             births.finish(self.group_id, split)
 
@@ -265,7 +265,7 @@ class PartitionState:
         if self.lineage.is_shared:
             # Deleting this partition's part of a shared prefix scans the store, so the batch must be written first.
             self.flush()
-            self._write_batch()
+            self.write_batch_now()
             if self._shared.remove(self.group_id):
                 self._generation.delete_own_share()
                 return
@@ -281,7 +281,7 @@ class PartitionState:
             for split in staged.lineage.record.children:
                 must_split = self.births.catch_up(self.group_id, split, index)
                 # A message may open the child later in this turn, and it then reads its rebuild mark from the store.
-                self._write_batch()
+                self.write_batch_now()
                 if must_split:
                     self._split(copy(split))
         self._delete_generation()

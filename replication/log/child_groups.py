@@ -36,10 +36,10 @@ def create_group(
 
 
 def inherit_mark(store: Store, group_id: int, parent: GroupJournal) -> None:
-    """Copy the parent's rebuild marks to the child group. Valid only when the parent first applies the split.
+    """Copy the parent's rebuild marks to the child group. Valid only until the parent has applied the split.
 
-    A rebuild ends only after the parent has applied everything that the lost disk had. So if the parent is not being
-    rebuilt, the split is new to this node, and this node cannot have voted in the child group.
+    A rebuild ends only after the parent has applied everything that was committed when the disk was lost. So if the
+    parent is not being rebuilt, the split came after the loss, and the lost disk cannot have voted in the child group.
     """
     clear_mark(store, group_id)
     if parent.rebuild_nonce is not None:

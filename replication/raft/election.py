@@ -45,6 +45,8 @@ class Election:
         self._accepts_transfer = True
         # Set by the host. This replica then refuses transfers, and campaigns only after the others have had their turn.
         self.is_disk_hung = False
+        # The voters that have responded to this replica's latest TRANSFER_POLL.
+        self._polled: set[str] = set()
         # Before a restart, this replica may have been part of a leader's lease. It therefore starts as if it had just
         # heard from a leader and granted a short lease.
         self.leader_contact_at = parts.monotonic()
@@ -118,6 +120,32 @@ class Election:
             self._pre_votes.add(voter)
         return len(self._pre_votes) >= self._members.peers_for_quorum
 
+    def on_transfer_check(self, leader: str, message: Message, *, is_behind: bool) -> None:
+        """Find out for the leader whether this replica could win. The leader's own vote is certain."""
+        if not (self._engine.follows(leader, message.term) and self.may_lead):
+            return
+        if not self._accepts_transfer or self.is_disk_hung or is_behind:
+            self._members.send(leader, Message(Kind.TIMEOUT_NOW_REFUSED, message.term))
+            return
+        self._polled = set()
+        self.on_transfer_poll_ok(leader, message)
+        if self._members.peers_for_quorum > 1:
+            for voter in self._members.other_voters:
+                if voter != leader:
+                    self._members.send(voter, Message(Kind.TRANSFER_POLL, message.term))
+
+    def on_transfer_poll(self, candidate: str, message: Message) -> None:
+        """Confirm that this replica would vote in a transfer. Like the vote, the response waits for the disk."""
+        if message.term >= self._engine.term and not self._journal.is_rebuilding:
+            self._members.send(candidate, Message(Kind.TRANSFER_OK, message.term), durable=True)
+
+    def on_transfer_poll_ok(self, voter: str, message: Message) -> None:
+        leader = self._engine.leader_id
+        if leader is not None and message.term == self._engine.term and voter in self._members.other_voters:
+            self._polled.add(voter)
+            if len(self._polled) == self._members.peers_for_quorum:
+                self._members.send(leader, Message(Kind.TRANSFER_OK, message.term), durable=True)
+
     def on_timeout_now(self, leader: str, message: Message, *, is_behind: bool) -> bool:
         """Handle a leadership transfer. Returns whether this replica should campaign.
 
@@ -177,7 +205,15 @@ class Election:
         if has_live_leader:
             return
         now, heartbeat_s = self._parts.monotonic(), self._parts.settings.heartbeat_s
-        if (request.log_term, request.index) >= self._journal.highest_position:
+        position, own_position = (request.log_term, request.index), self._journal.highest_position
+        if position >= own_position:
+            # The order alternates from group to group, so that one node does not end up leading all groups.
+            wins_tie = (candidate > self._parts.self_id) == (self._parts.group_id % 2 == 0)
+            if self._pre_vote_term == request.term and (position > own_position or wins_tie):
+                # Over a slow link, two pre-votes overlap and both succeed, which splits the vote. This replica
+                # withdraws, and for long enough that the grants in flight do not count for its next attempt.
+                self._pre_vote_term = 0
+                engine.set_election_deadline(now + self._parts.settings.election_timeout_min_s)
             if engine.role == FOLLOWER:
                 # Two replicas that campaign at once split the vote and wait a full election timeout.
                 engine.set_election_deadline(max(engine.election_deadline, now + _YIELD_HEARTBEATS * heartbeat_s))

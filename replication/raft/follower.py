@@ -34,6 +34,10 @@ class Follower:
         self.serves_reads = False
         self.delayed_commits = DelayedCommits()
         self.snapshot = SnapshotReceiver(parts.machine)
+        # The latest response to a snapshot chunk, and the leader that it was sent to.
+        self._snapshot_response: tuple[str, Message] | None = None
+        # The rejection of a chunk that the node had no space for. It is sent once there is space.
+        self._snapshot_rejection: Message | None = None
         # Used only while the journal has a rebuild mark.
         self._rebuild = Rebuild(parts.monotonic())
         if parts.journal.is_rebuilding:
@@ -151,8 +155,8 @@ class Follower:
             self._engine.restart_election_timer(received_at)
         return True
 
-    def _acknowledge(self, leader: str, index: int, sent_at: float = 0.0) -> None:
-        """Report, after the next sync, that the log matches the leader's up to `index`."""
+    def _acknowledge(self, leader: str, index: int, sent_at: float = 0.0) -> Message:
+        """Report, after the next sync, that the log matches the leader's up to `index`. Returns the response."""
         term, is_rebuilding = self._engine.term, self._journal.is_rebuilding
         if is_rebuilding:
             self._rebuild.matched(term, index)
@@ -165,6 +169,7 @@ class Follower:
             is_rebuilding=is_rebuilding,
         )
         self._members.send(leader, response, durable=True)
+        return response
 
     def _reject(self, leader: str, request: Message, *, index: int = 0, retry_index: int = 0, durable: bool) -> None:
         """Report that the log lacks the entry at `index`. With index 0, only report that this replica is alive."""
@@ -202,15 +207,16 @@ class Follower:
 
     def on_snapshot_chunk(self, leader: str, chunk: Message) -> None:
         """Stage a chunk from the current leader, and install the snapshot after its last chunk."""
-        engine = self._engine
+        engine, self._snapshot_rejection = self._engine, None
         if self._journal.is_rebuilding:
             self._request_rebuild(leader, chunk)
         if chunk.index <= engine.commit_index:
             self.snapshot.abort()
-            self._acknowledge(leader, engine.commit_index)
+            self._snapshot_response = leader, self._acknowledge(leader, engine.commit_index)
             return
         response, installer = self.snapshot.stage(leader, chunk)
         self._members.send(leader, response)
+        self._snapshot_response = leader, response
         if installer is not None:
             if chunk.membership is None:
                 raise RaftInvariantBroken(f"group {self._parts.group_id}: the snapshot from {leader} has no membership")
@@ -218,7 +224,27 @@ class Follower:
             self._journal.reset(chunk.index, chunk.log_term, chunk.membership)
             self._members.follow_log()
             engine.skip_to(chunk.index)
-            self._acknowledge(leader, chunk.index)
+            self._snapshot_response = leader, self._acknowledge(leader, chunk.index)
+
+    @property
+    def has_dropped_chunk(self) -> bool:
+        return self._snapshot_rejection is not None
+
+    def chunk_dropped(self, chunk: Message) -> None:
+        self._snapshot_rejection = Message(Kind.SNAPSHOT_ACK, chunk.term, index=chunk.index, is_accepted=False)
+
+    def restart_snapshot(self, leader: str) -> None:
+        """Ask for the snapshot whose chunk was dropped. The leader would only retry after SNAPSHOT_STALL_S."""
+        if self._snapshot_rejection is not None:
+            self._members.send(leader, self._snapshot_rejection)
+            self._snapshot_response, self._snapshot_rejection = (leader, self._snapshot_rejection), None
+
+    def resend_snapshot_response(self, peer: str) -> None:
+        """Resend what a broken stream to `peer` may have lost. The leader would wait SNAPSHOT_STALL_S for it."""
+        if self._snapshot_response is not None:
+            leader, response = self._snapshot_response
+            if leader == peer and response.term == self._engine.term:
+                self._members.send(leader, response, durable=response.kind is Kind.APPEND_OK)
 
     # ------------------------------------------------------------------ rebuilding
     def _request_rebuild(self, leader: str, message: Message) -> None:
@@ -246,6 +272,7 @@ class Follower:
         # The lost disk may have held a vote in this term. Recording a vote for the leader prevents a second vote.
         engine.set_term(engine.term, voted_for=leader)
         self._journal.clear_rebuild_mark()
+        self._snapshot_response = None  # it says that this replica is being rebuilt
         log.warning(
             "replica_rebuilt",
             partition=self._parts.group_id,

@@ -49,6 +49,8 @@ class Leader:
         # count for check-quorum. Otherwise the leader would step down before any majority is intact again.
         self._rebuilding_electors = rebuilding_electors
         self.has_offered_transfer = False
+        # The voters that have confirmed that they could win an election (`check_transfer`).
+        self.electable: set[str] = set()
 
     @property
     def is_ready(self) -> bool:
@@ -203,6 +205,15 @@ class Leader:
         return bool(self._reads)
 
     # ------------------------------------------------------------------ leadership transfer
+    def check_transfer(self, target: str | None) -> None:
+        """Ask `target`, or every voter if None, whether it reaches a majority. Those that do are added to `electable`.
+
+        A transfer skips the pre-vote, so a target that cannot win would depose this leader for nothing.
+        """
+        for voter in self._members.other_voters:
+            if target in (None, voter):
+                self._members.send(voter, Message(Kind.TRANSFER_CHECK, self._engine.term))
+
     def transfer(self, target: str | None) -> bool:
         """Ask a voter with the whole log to campaign (Raft dissertation section 3.10). False if no voter qualifies."""
         members = self._members

@@ -414,6 +414,8 @@ class RaftReplica:
         self.members.set_connected(peer, is_up)
         if self.leader is not None:
             self.leader.replicator.link_changed(peer)
+        elif is_up:
+            self.follower.resend_snapshot_response(peer)
 
     def receive(self, sender: str, message: Message) -> None:
         """Dispatch one message from another replica of this group."""
@@ -474,8 +476,23 @@ class RaftReplica:
                     has_won = election.on_vote_granted(sender, message)
                 if has_won:
                     self._become_leader()
+            case _:
+                self._receive_transfer_message(sender, message)
+
+    def _receive_transfer_message(self, sender: str, message: Message) -> None:
+        election, is_behind = self.election, self.held_entries > NEARLY_CAUGHT_UP_ENTRIES
+        match message.kind:
+            case Kind.TRANSFER_CHECK:
+                election.on_transfer_check(sender, message, is_behind=is_behind)
+            case Kind.TRANSFER_POLL:
+                election.on_transfer_poll(sender, message)
+            case Kind.TRANSFER_OK:
+                if self.leader is None:
+                    election.on_transfer_poll_ok(sender, message)
+                elif message.term == self.term:
+                    self.leader.electable.add(sender)
             case Kind.TIMEOUT_NOW:
-                if election.on_timeout_now(sender, message, is_behind=self.held_entries > NEARLY_CAUGHT_UP_ENTRIES):
+                if election.on_timeout_now(sender, message, is_behind=is_behind):
                     self._campaign(is_transfer=True)
             case Kind.TIMEOUT_NOW_REFUSED:
                 if message.term == self.term:

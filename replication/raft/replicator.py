@@ -192,7 +192,8 @@ class Replicator:
             # Send only on a heartbeat. Otherwise each response would trigger the next message, in a tight loop.
             if is_heartbeat:
                 members.send(peer, Message(Kind.HEARTBEAT, engine.term, sent_at=now))
-            if self.snapshots.request(peer, now):
+            # A node that has not opened its replica yet would drop the chunks, and the snapshot would stall.
+            if progress.responded_at > -math.inf and self.snapshots.request(peer, now):
                 self._parts.host.wake(self._parts.group_id)
             return
         settings, has_sent = self._parts.settings, False

@@ -6,6 +6,7 @@ Invariant: after the faults, every group serves again unless docs/decisions/0012
 from __future__ import annotations
 
 from functools import partial
+from itertools import product
 
 from simulation.cluster import Cluster
 from simulation.core.clients import KEYS, CoreClients
@@ -15,7 +16,7 @@ from simulation.disks.recoverable import groups_on, has_voter_before_split, may_
 from simulation.encryption.core import encrypt_all
 from simulation.faults import Faults
 from simulation.knobs import Encryption, with_cache_misses
-from simulation.liveness.majority import progress_bound_s
+from simulation.liveness.majority import check_service
 from simulation.report import Report, new_report
 from simulation.situations import GROUP_STOPPED
 from simulation.trace import Trace
@@ -31,6 +32,8 @@ from wire import catalog_pb2 as pb
 _SETUP_BOUND_S = 20.0
 # Long enough for an interrupted recovery, for declaring a node lost, and for abandoning a stalled move.
 _HEALING_BOUND_S = 60.0
+# A healed majority must serve for this long without a new term. A move retries its leadership transfer sooner.
+_STEADY_S = 2.5
 _POLL_S = 0.1
 _MOVES_MAX = 2
 _MOVE_AFTER_SPLIT_PROBABILITY = 0.5
@@ -75,9 +78,9 @@ class CoreRun:
         self.clients.work_until(end_s)
         self.faults.begin_faults()
         world.run_until(end_s)
-        if self.faults.heal_majority():
-            self._retry_until_served(progress_bound_s(self.knobs), Action.PUT, "with a majority healed")
-            self._retry_until_served(progress_bound_s(self.knobs), Action.READ, "with a majority healed")
+        if (faulty := self.faults.heal_majority()) is not None:
+            serve = partial(self._retry_until_served, actions=(Action.PUT, Action.READ), when="with a majority healed")
+            check_service(cluster, faulty, serve, _STEADY_S)
             cluster.progress.wait_for_progress()
         self.faults.stop()
         if self.knobs.may_lose:
@@ -86,7 +89,7 @@ class CoreRun:
             world.trace_event(f"groups that may stay unavailable: {sorted(self._stopped)}")
             cluster.checks.situations.add(GROUP_STOPPED)
         world.wait_until_resolved(self._pending_work, _HEALING_BOUND_S, _POLL_S)
-        self._retry_until_served(_HEALING_BOUND_S, Action.READ, "after the faults")
+        self._retry_until_served(_HEALING_BOUND_S, (Action.READ,), "after the faults")
         if not self._stopped and (left := cluster.leftover_data()):
             raise world.violation(left)
         self.clients.check()
@@ -115,22 +118,23 @@ class CoreRun:
             stopped.update(child for child in parents if has_voter_before_split(disks, child, parents))
         return stopped
 
-    def _retry_until_served(self, bound_s: float, action: Action, when: str) -> None:
-        """Retry `action` on each key until it succeeds.
+    def _retry_until_served(self, bound_s: float, actions: tuple[Action, ...], when: str) -> None:
+        """Retry each of `actions` on each key until it succeeds.
 
         A key is skipped if its partition descends from the same initial partition as a stopped group.
         """
         excused = self._excused_founders()
         keys = [key for key in KEYS if self.clients.founder_of(key) not in excused]
         self.world.wait_until_resolved(
-            partial(self._retry_failing, keys, action, self.world.now, when), bound_s, _POLL_S
+            partial(self._retry_failing, keys, actions, self.world.now, when), bound_s, _POLL_S
         )
 
-    def _retry_failing(self, keys: list[str], action: Action, since_s: float, when: str) -> str:
-        failing = [key for key in keys if not self.clients.has_succeeded(key, action, since_s)]
-        for key in failing:
+    def _retry_failing(self, keys: list[str], actions: tuple[Action, ...], since_s: float, when: str) -> str:
+        failing = [pair for pair in product(keys, actions) if not self.clients.has_succeeded(*pair, since_s)]
+        for key, action in failing:
             self.clients.call(key, action)
-        return f"no {action.value} of {', '.join(failing)} succeeds {when}" if failing else ""
+        names = ", ".join(f"{action.value} of {key}" for key, action in failing)
+        return f"no {names} succeeds {when}" if failing else ""
 
     def _excused_founders(self) -> set[int]:
         """Return the initial partitions whose descendants need not recover, because one of those groups has stopped.

@@ -65,9 +65,8 @@ def nodes_before_split(disks: Disks, child: int, parents: Mapping[int, int]) -> 
 def has_voter_before_split(disks: Disks, child: int, parents: Mapping[int, int]) -> bool:
     """Whether a voter of `child` has yet to apply an ancestor's split.
 
-    That voter waits for its replica of the ancestor to split and supply the child's rows. If the voter was removed from
-    the ancestor's group, it can learn this only from the catalog. So while the catalog is unavailable, a child that
-    needs this voter may be blocked.
+    That voter needs the catalog to open the child without its replica of the ancestor. So while the catalog is
+    unavailable, a child that needs this voter may be blocked (the known limit "Missed split").
     """
     voters = {voter for membership in memberships_on(disks, child) for voter in membership.voters}
     return not voters.isdisjoint(nodes_before_split(disks, child, parents))

@@ -8,29 +8,69 @@ from __future__ import annotations
 import math
 import random
 from collections import defaultdict
+from collections.abc import Callable
+from functools import partial
 
 from replication.raft.log_survey import LogCondition
 from simulation.cluster import Cluster
 from simulation.disks.contents import DiskContents
-from simulation.disks.recoverable import Disks, ancestors_of, groups_on, memberships_on, nodes_before_split
-from simulation.knobs import Knobs
+from simulation.disks.recoverable import Disks, groups_on, memberships_on
 from simulation.network import HELLO_TIMEOUT_S, NOTICED_LATE_S
 from simulation.process import DRAIN_S, Machine
+from simulation.transactions import leaders_of
 
-_ELECTION_TIMEOUTS = 10
+# Finishing a drain, and detecting and replacing a broken stream, take this long in the simulated environment.
+_RECONNECT_BOUND_S = DRAIN_S + NOTICED_LATE_S[1] + HELLO_TIMEOUT_S + 1.0
+# These three are scaled by `Knobs.pace`. Once the healed machines are connected, every group must serve within the
+# first bound. From then on, it may go without writes and strong reads only for the second.
+_FIRST_SERVED_BOUND_S = 4.0
+_OUTAGE_BOUND_S = 2.0
+_PROBE_INTERVAL_S = 0.3
+# An election, a transfer that finishes a move, and a transfer to the preferred leader.
+_NEW_TERMS_MAX = 3
+_POLL_S = 0.1
 _VoterSets = dict[int, set[frozenset[str]]]
 
 
-def progress_bound_s(knobs: Knobs) -> float:
-    """Return the time allowed for finishing a drain, for detecting and replacing a broken stream, and for elections."""
-    elections_s = _ELECTION_TIMEOUTS * knobs.replication.election_timeout_max_s
-    return DRAIN_S + NOTICED_LATE_S[1] + HELLO_TIMEOUT_S + elections_s
+def check_service(cluster: Cluster, faulty: list[Machine], serve: Callable[[float], None], steady_s: float) -> None:
+    """Check that every group keeps serving, until none has started a new term for `steady_s`. Raises Violation.
+
+    `serve` writes and strongly reads in every partition, and raises Violation unless that succeeds in the given time.
+    """
+    world, pace = cluster.world, cluster.knobs.pace
+    world.wait_until_resolved(partial(_missing_link, cluster, faulty), _RECONNECT_BOUND_S * pace, _POLL_S)
+    serve(_FIRST_SERVED_BOUND_S * pace)
+    terms: dict[int, set[int]] = defaultdict(set)
+    changed_at = world.now
+    while world.now < changed_at + steady_s:
+        for group_id, leader in leaders_of(cluster.machines).items():
+            if (term := leader.host.group(group_id).term) not in terms[group_id]:
+                terms[group_id].add(term)
+                changed_at = world.now
+            if term - (first := min(terms[group_id])) > _NEW_TERMS_MAX:
+                raise world.violation(f"group {group_id} went from term {first} to {term} with a majority healed")
+        world.run_until(world.now + _PROBE_INTERVAL_S * pace)
+        serve((_OUTAGE_BOUND_S - _PROBE_INTERVAL_S) * pace)
+
+
+def _missing_link(cluster: Cluster, faulty: list[Machine]) -> str:
+    """Describe a healed machine that is not running yet, or that has no working stream to another one."""
+    healed = {name: machine.process for name, machine in cluster.machines.items() if machine not in faulty}
+    for name, process in healed.items():
+        if process is None:
+            return f"{name} does not start"
+        for peer in sorted(process.host.directory.peers.keys() & healed.keys()):
+            if not cluster.network.is_working(name, peer):
+                return f"{name} does not connect to {peer}"
+    return ""
 
 
 def choose_faulty_minority(cluster: Cluster, rng: random.Random) -> list[Machine] | None:
     """Choose the machines that stay faulty: a whole zone, a single machine, or none.
 
-    Every group keeps an intact majority without them. Returns None if some group has no intact majority at all.
+    Every group keeps an intact majority without them. A zone with two of a group's four voters is therefore never
+    chosen (the known limit "AZ failure during a move"). Returns None if some group has no intact majority at all (the
+    known limit "No majority").
     """
     machines = list(cluster.machines.values())
     disks = {machine.node_id: DiskContents(machine, machine.store.crash()) for machine in machines}
@@ -39,9 +79,7 @@ def choose_faulty_minority(cluster: Cluster, rng: random.Random) -> list[Machine
     possible = _possible_voters(cluster, disks)
     for minority in (*by_zone, *([machine] for machine in rng.sample(machines, len(machines))), []):
         healed = disks.keys() - {machine.node_id for machine in minority}
-        partly_cut = {machine.node_id for machine in minority if machine.process and not machine.process.is_paused}
-        usable = {group: healed - _awaiting_split(cluster, disks, possible, group, partly_cut) for group in possible}
-        if all(_has_majority(disks, usable[group], group, voters) for group in possible for voters in possible[group]):
+        if all(_has_majority(disks, healed, group, voters) for group in possible for voters in possible[group]):
             return minority
     return None
 
@@ -59,26 +97,6 @@ def _possible_voters(cluster: Cluster, disks: Disks) -> _VoterSets:
             # A learner may still be promoted, because its leader was in contact with it a moment ago.
             possible[group_id] |= {frozenset(membership.voters), frozenset(membership.members)}
     return possible
-
-
-def _awaiting_split(cluster: Cluster, disks: Disks, possible: _VoterSets, child: int, partly_cut: set[str]) -> set[str]:
-    """Return the nodes that have not applied an ancestor's split, and may be kept from opening the child.
-
-    A node that was removed from the ancestor waits until the catalog has recorded that move (docs/decisions/0012). Any
-    other waits for the ancestor's leader (0042). If the two groups have different voters, a node in `partly_cut` can
-    keep leading the ancestor without reaching a majority of the child. A change of voters takes effect as soon as it
-    is in a log, so uncommitted changes count too.
-    """
-    parents, commits = cluster.checks.ranges.children, cluster.checks.majorities.newest
-    waiting = nodes_before_split(disks, child, parents)
-    blocked: set[str] = set()
-    for ancestor in ancestors_of(child, parents):
-        if ancestor in commits:
-            may_differ = len(possible[ancestor] | possible[child]) > 1
-            may_have_cut_leader = any(voters & partly_cut for voters in possible[ancestor])
-            blocked |= waiting if may_differ and may_have_cut_leader else waiting - set(commits[ancestor].voters)
-        waiting = {node_id for node_id in waiting if ancestor not in disks[node_id].logs}
-    return blocked
 
 
 def _has_majority(disks: Disks, healed: set[str], group_id: int, voters: frozenset[str]) -> bool:

@@ -147,6 +147,11 @@ def test_kinds_keep_their_numbers() -> None:
         "APPENDS_OK": 29,
         "LOG_SURVEY_RESPONSE": 32,
         "RECOVERY_VOTE_REQUEST": 33,
+        "TRANSFER_CHECK": 40,
+        "TRANSFER_POLL": 41,
+        "TRANSFER_OK": 42,
+        "SPLIT_QUERY": 43,
+        "SPLIT_POSITION": 44,
     }
 
 

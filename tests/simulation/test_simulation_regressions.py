@@ -6,7 +6,6 @@ purpose, and asserts that it occurred.
 
 from __future__ import annotations
 
-import random
 from collections.abc import Callable, Iterator
 from contextlib import nullcontext
 from itertools import combinations, count, permutations
@@ -35,7 +34,6 @@ from simulation.disks.contents import DiskContents
 from simulation.disks.recoverable import has_voter_before_split
 from simulation.faults import Faults
 from simulation.knobs import Encryption, Load, NodeChange
-from simulation.liveness.majority import _awaiting_split, choose_faulty_minority, progress_bound_s
 from simulation.liveness.rows import rows
 from simulation.loop import run_on
 from simulation.table import ring_over
@@ -50,7 +48,7 @@ from topology.catalog.tables import JOBS_TABLE
 from topology.placement import nodes
 from topology.settings.cluster import MembershipSettings
 from wire import catalog_pb2 as pb
-from wire import data_pb2, log_pb2, services
+from wire import log_pb2
 
 pytestmark = [pytest.mark.simulation, pytest.mark.fast]
 
@@ -485,60 +483,6 @@ def test_a_child_waits_for_the_catalog_only_if_a_voter_has_an_ancestor_instead(g
     groups = {"n1": (1, 2, 3), "n3": groups_on_n3, "n4": (1,)}
     disks = {name: SimpleNamespace(logs=dict.fromkeys(held, log), store=MemoryStore()) for name, held in groups.items()}
     assert has_voter_before_split(disks, 3, parents={2: 1, 3: 2}) == waits
-
-
-@pytest.mark.parametrize("splits", [1, 2])
-def test_a_parents_leader_is_healed_if_an_uncommitted_promotion_makes_a_descendant_need_it(start_cluster, splits):
-    """n5 misses the splits, and n3 keeps leading the parent with n4 alone (docs/decisions/0042)."""
-    cluster = start_cluster(machines=5, partitions=1)
-    assert (cluster.leaders()[1], cluster.placement[1]) == ("n3", ("n4", "n5", "n3"))
-    operator, leader, child = Faults(cluster).operator, cluster.machines["n3"].process.host, splits + 1
-    cluster.cut("n3", "n5")
-    for parent in range(1, child):
-        operator.split(parent, bytes([64 * parent]) * HASH_BYTES)
-        cluster.poll_until(lambda parent=parent: parent + 1 in (one.id for one in cluster.newest_catalog().partitions))
-    move = data_pb2.MoveRequest(partition=child, target_replicas=("n1", "n5", "n3"))
-    assert cluster.complete(operator.call("n1", services.ADMIN_MOVE, move, data_pb2.MoveReply)).accepted
-    cluster.run_until(lambda: "n1" in leader.group(child).membership.voters)
-    # Only n3 keeps the promotion of n1, so n3 needs three votes, and n4 cannot get the vote of n3.
-    cluster.cut("n1", "n3", "n4", "n5")
-    cluster.poll_until(lambda: not cluster.network.is_connected("n3", "n4") and 1 not in cluster.leaders())
-    cluster.heal("n3", "n4")
-    cluster.poll_until(lambda: cluster.leaders().get(1) == "n3")
-    cluster.heal("n1", "n4", "n5")
-    cluster.run_for(progress_bound_s(cluster.knobs))
-    assert "n1" not in cluster.checks.majorities.newest[child].voters
-    assert cluster.leaders()[1] == "n3"
-    assert child not in cluster.leaders()
-
-    minorities = [choose_faulty_minority(cluster, random.Random(seed)) for seed in range(10)]
-    assert all(minority and cluster.machines["n3"] not in minority for minority in minorities)
-
-    # The wait ends as soon as the parent has another leader.
-    cluster.machines["n3"].retire()
-    cluster.poll_until(lambda: child in cluster.leaders())
-
-
-BEFORE, AFTER = frozenset({"lagging", "leader"}), frozenset({"lagging", "has the child"})
-
-
-@pytest.mark.parametrize(
-    ("parent_voters", "child_voters", "partly_cut", "excluded"),
-    [
-        ({BEFORE}, {BEFORE}, {"leader"}, {"removed"}),
-        ({BEFORE}, {AFTER}, {"has the child"}, {"removed"}),
-        ({BEFORE}, {AFTER}, {"leader"}, {"removed", "lagging"}),
-        ({BEFORE}, {BEFORE, AFTER}, {"leader"}, {"removed", "lagging"}),
-        ({BEFORE, AFTER}, {BEFORE}, {"has the child"}, {"removed", "lagging"}),
-    ],
-)
-def test_a_childs_majority_excludes_only_voters_that_cannot_open_it(parent_voters, child_voters, partly_cut, excluded):
-    groups = {"lagging": (1,), "removed": (1,), "has the child": (1, 2), "has neither": ()}
-    majorities = SimpleNamespace(newest={1: SimpleNamespace(voters=BEFORE)})
-    cluster = SimpleNamespace(checks=SimpleNamespace(ranges=SimpleNamespace(children={2: 1}), majorities=majorities))
-    disks = {name: SimpleNamespace(logs=dict.fromkeys(held)) for name, held in groups.items()}
-    voters = {1: parent_voters, 2: child_voters}
-    assert [_awaiting_split(cluster, disks, voters, group_id, partly_cut) for group_id in (1, 2)] == [set(), excluded]
 
 
 @pytest.mark.parametrize(("end", "condition"), [(25, LogCondition.DISK_LOST), (26, LogCondition.TAIL_LOST)])

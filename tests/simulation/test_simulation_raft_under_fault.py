@@ -1,0 +1,329 @@
+"""Elections, leadership transfers, snapshots and splits while a fault lasts. A majority is always healthy."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterator
+from itertools import count, pairwise
+from typing import Any
+
+import pytest
+from scripted_cluster import ScriptedCluster
+
+from node.machine.entries import SPLIT_ENTRY_START
+from replication.group import ReplicationSettings
+from replication.log.marks import mark_rebuilding
+from replication.log.records import REGULAR
+from replication.raft.replica import RaftReplica
+from simulation.client import _key_and_partition
+from simulation.faults import Faults
+from simulation.liveness.majority import check_service
+from simulation.quiet import QuietCluster
+from simulation.workloads.base import table_shape
+from simulation.world import Violation
+from topology.base.ring import HASH_BYTES
+from wire import data_pb2, services
+
+pytestmark = pytest.mark.simulation
+
+StartCluster = Callable[..., ScriptedCluster]
+PARENT, CHILD = 1, 2
+WRITE_INTERVAL_S = 0.1
+# Longer than the interval plus the latency of a write, and shorter than the pause of a failed transfer.
+NO_OUTAGE_S = 0.3
+
+
+@pytest.fixture
+def start() -> Iterator[StartCluster]:
+    clusters: list[ScriptedCluster] = []
+
+    def start(**knobs: Any) -> ScriptedCluster:
+        cluster = ScriptedCluster(**knobs)
+        clusters.append(cluster)
+        cluster.start()
+        cluster.settle()
+        cluster.request("CreateTable", TableName="Notes", **table_shape(("k",)))
+        cluster.settle()
+        return cluster
+
+    yield start
+    for cluster in clusters:
+        cluster.end()
+
+
+def group_on(cluster: ScriptedCluster, node: str, partition: int) -> RaftReplica:
+    return cluster.machines[node].process.host.group(partition)
+
+
+def kill(cluster: ScriptedCluster | QuietCluster, node: str) -> None:
+    cluster.machines[node].is_kept_down = True
+    cluster.machines[node].crash(power_loss=False)
+
+
+def delay(cluster: ScriptedCluster | QuietCluster, node: str, extra_s: float) -> None:
+    for peer in cluster.machines.keys() - {node}:
+        cluster.network.slow(node, peer, math.inf, extra_s)
+        cluster.network.slow(peer, node, math.inf, extra_s)
+
+
+def move(cluster: ScriptedCluster, partition: int, *target: str) -> None:
+    request = data_pb2.MoveRequest(partition=partition, target_replicas=target)
+    call = Faults(cluster).operator.call(cluster.leaders()[0], services.ADMIN_MOVE, request, data_pb2.MoveReply)
+    assert cluster.complete(call).accepted
+
+
+def longest_outage_s(cluster: ScriptedCluster, partition: int, seconds: float) -> float:
+    """Put an item at a fixed rate for `seconds`, and return the longest time between two acknowledgements."""
+    keys = ({"k": {"S": f"k{number}"}} for number in count())
+    key = next(key for key in keys if _key_and_partition({"Key": key}, cluster.clients._ring)[1] == partition)
+    times = [cluster.world.now]
+
+    async def put() -> None:
+        if (await cluster.clients.send("r2", "PutItem", {"TableName": "Notes", "Item": key}, 5.0)).is_ok:
+            times.append(cluster.world.now)
+
+    while cluster.world.now < times[0] + seconds:
+        cluster.spawn(put())
+        cluster.run_for(WRITE_INTERVAL_S)
+    return max(later - earlier for earlier, later in pairwise([*times, cluster.world.now]))
+
+
+# ---------------------------------------------------------------------------------------------- elections
+@pytest.mark.fast
+@pytest.mark.parametrize("group_id", [1, 2])
+def test_two_voters_on_a_slow_link_elect_a_leader_in_one_term(group_id: int) -> None:
+    for seed in range(6):
+        cluster = QuietCluster(seed=seed, groups=(group_id,))
+        leader, slow = cluster.leader(group_id).node_id, cluster.follower(group_id).node_id
+        groups = [cluster.process(node).host.group(group_id) for node in cluster.machines if node != leader]
+        delay(cluster, slow, extra_s=0.2)
+        term = groups[0].term
+        kill(cluster, leader)
+        cluster.run(2.0)
+        assert [group.term for group in groups if group.is_ready_leader] == [term + 1], f"seed {seed}"
+
+
+# ---------------------------------------------------------------------------------------------- leadership transfers
+def move_the_leader(cluster: ScriptedCluster) -> tuple[int, str, str]:
+    """Start a move within a zone, and wait for four voters. Returns the partition, its leader and the new voter."""
+    partner = {"n1": "n4", "n4": "n1", "n2": "n5", "n5": "n2"}
+    partition, old = next((one, node) for one, node in cluster.leaders().items() if one and node in partner)
+    move(cluster, partition, *[partner[old] if node == old else node for node in cluster.placement[partition]])
+    group = group_on(cluster, old, partition)
+    cluster.run_until(lambda: len(group.membership.voters) == 4 and group.members.is_committed)
+    return partition, old, partner[old]
+
+
+@pytest.mark.parametrize(
+    "directions", [pytest.param((1,), marks=pytest.mark.fast), (-1,), (1, -1)], ids=["outgoing", "incoming", "both"]
+)
+def test_a_move_keeps_its_leader_while_no_other_voter_can_win(start: StartCluster, directions: tuple[int, ...]) -> None:
+    cluster = start(machines=5, partitions=3)
+    partition, old, new = move_the_leader(cluster)
+    dead, other = sorted(set(cluster.placement[partition]) - {old})
+    kill(cluster, dead)
+    for direction in directions:
+        cluster.network.silence(*(new, other)[::direction])
+    term = group_on(cluster, old, partition).term
+
+    assert longest_outage_s(cluster, partition, seconds=5.0) < NO_OUTAGE_S
+    assert group_on(cluster, old, partition).term == term
+
+    cluster.network.heal_all()
+    cluster.poll_until(lambda: cluster.leaders().get(partition) in (new, other))
+
+
+def test_a_move_tries_another_voter_if_the_first_cannot_win(start: StartCluster) -> None:
+    cluster = start(machines=5, partitions=3)
+    partition, old, new = move_the_leader(cluster)
+    preferred = next(one.preferred_leader for one in cluster.newest_catalog().partitions if one.id == partition)
+    staying = sorted({*cluster.placement[partition], new} - {old})
+    first = preferred if preferred in staying else staying[0]
+    for peer in set(staying) - {first}:
+        cluster.cut(first, peer)
+    term = group_on(cluster, old, partition).term
+    cluster.poll_until(lambda: cluster.leaders().get(partition, old) != old)
+    assert group_on(cluster, cluster.leaders()[partition], partition).term == term + 1
+
+
+@pytest.mark.fast
+def test_a_stopping_leader_skips_a_follower_whose_messages_are_lost(start: StartCluster) -> None:
+    cluster = start(machines=3, partitions=1)
+    leader = cluster.leaders()[PARENT]
+    silent, other = sorted(cluster.machines.keys() - {leader})
+    for peer in (leader, other):
+        cluster.network.silence(silent, peer)
+    process = cluster.machines[leader].process
+    process.post(process.drain_and_stop)
+    cluster.run_for(0.02)
+    assert group_on(cluster, silent, PARENT).term <= group_on(cluster, other, PARENT).term
+    assert group_on(cluster, other, PARENT).is_leader
+
+
+def test_a_slow_preferred_leader_takes_over_in_one_term(start: StartCluster) -> None:
+    cluster = start(machines=3, partitions=1)
+    preferred = cluster.leaders()[PARENT]
+    host = cluster.machines[preferred].process.host
+    host.start_transfer(PARENT, None)
+    cluster.run_until(lambda: not host.group(PARENT).is_leader)
+    cluster.run_for(0.5)
+    delay(cluster, preferred, extra_s=0.2)
+    term = host.group(PARENT).term
+    assert longest_outage_s(cluster, PARENT, seconds=8.0) < 2.0
+    assert (cluster.leaders()[PARENT], host.group(PARENT).term) == (preferred, term + 1)
+
+
+# ---------------------------------------------------------------------------------------------- snapshots
+def start_with_lagging_follower(start: StartCluster) -> tuple[ScriptedCluster, str, str, str]:
+    """Returns the cluster, the leader, a follower that has just restarted and needs a snapshot, and the third node."""
+    replication = ReplicationSettings(log_entries_kept=2, snapshot_chunk_bytes=100, snapshot_window_chunks=1)
+    cluster = start(machines=3, partitions=1, replication=replication)
+    leader = cluster.leaders()[PARENT]
+    behind, other = sorted(cluster.machines.keys() - {leader})
+    kill(cluster, behind)
+    longest_outage_s(cluster, PARENT, seconds=2.0)
+    cluster.machines[behind].is_kept_down = False
+    return cluster, leader, behind, other
+
+
+@pytest.mark.fast
+@pytest.mark.parametrize("is_last", [False, True], ids=["first chunk", "last chunk"])
+def test_a_snapshot_continues_when_an_acknowledgement_is_lost(start: StartCluster, is_last: bool) -> None:
+    cluster, leader, behind, other = start_with_lagging_follower(start)
+    cluster.machines[behind].start()
+    snapshot = group_on(cluster, behind, PARENT).follower.snapshot
+    cluster.run_until(lambda: snapshot.is_active)
+    if is_last:
+        cluster.run_until(lambda: not snapshot.is_active)
+    cluster.network.silence(behind, leader)
+    cluster.run_for(0.05)
+    cluster.network.reset(behind, leader)
+    cluster.network.heal_all()
+    cluster.run_until(lambda: not cluster.network.is_connected(behind, leader))
+    kill(cluster, other)
+    assert longest_outage_s(cluster, PARENT, seconds=1.5) < 1.0
+
+
+@pytest.mark.fast
+def test_a_snapshot_restarts_as_soon_as_the_follower_has_space(start: StartCluster) -> None:
+    cluster, leader, behind, _ = start_with_lagging_follower(start)
+    machine = cluster.machines[behind]
+    machine.free_bytes = 0
+    machine.start()
+    group = group_on(cluster, behind, PARENT)
+    cluster.run_until(lambda: group.follower.has_dropped_chunk)
+    machine.free_bytes = machine.disk_bytes
+    cluster.run_for(2.0)
+    assert group.applied_index == group_on(cluster, leader, PARENT).applied_index
+
+
+# ---------------------------------------------------------------------------------------------- splits
+def begin_split(cluster: ScriptedCluster, parent: int) -> None:
+    Faults(cluster).operator.split(parent, bytes([64 * parent]) * HASH_BYTES)
+
+
+def wait_for_partition(cluster: ScriptedCluster, partition: int) -> None:
+    cluster.poll_until(lambda: partition in (one.id for one in cluster.newest_catalog().partitions))
+
+
+def miss_split(start: StartCluster, *, has_entry: bool = False) -> ScriptedCluster:
+    """Split the parent while its leader n3 cannot reach n5. With `has_entry`, n5 gets the entry but not its commit."""
+    cluster = start(machines=5, partitions=1)
+    assert (cluster.leaders()[PARENT], cluster.placement[PARENT]) == ("n3", ("n4", "n5", "n3"))
+    entries = group_on(cluster, "n5", PARENT).journal.entries
+    begin_split(cluster, PARENT)
+    if has_entry:
+        cluster.run_until(lambda: entries[-1][0].startswith(REGULAR + SPLIT_ENTRY_START))
+    cluster.cut("n3", "n5")
+    wait_for_partition(cluster, CHILD)
+    return cluster
+
+
+def make_child_need_n5(cluster: ScriptedCluster) -> None:
+    """Move the child from n4 to n1, and cut n1 off from n3, which keeps leading the parent with n4."""
+    move(cluster, CHILD, "n1", "n5", "n3")
+    cluster.poll_until(lambda: group_on(cluster, "n3", CHILD).membership.voters == ("n1", "n3", "n5"))
+    cluster.run_for(0.5)
+    assert CHILD not in cluster.machines["n5"].process.host.replicas
+    cluster.cut("n1", "n3")
+
+
+def assert_child_serves(cluster: ScriptedCluster) -> None:
+    cluster.run_for(3.0)
+    assert cluster.leaders()[PARENT] == "n3"
+    assert cluster.leaders().get(CHILD) in ("n1", "n5")
+    assert group_on(cluster, cluster.leaders()[CHILD], CHILD).is_ready_leader
+
+
+@pytest.mark.parametrize("has_entry", [False, True])
+def test_a_voter_that_missed_a_split_serves_the_child(start: StartCluster, has_entry: bool) -> None:
+    cluster = miss_split(start, has_entry=has_entry)
+    make_child_need_n5(cluster)
+    assert_child_serves(cluster)
+
+    cluster.network.heal_all()
+    cluster.settle()
+    assert not cluster.leftover_data()
+
+
+def test_a_voter_that_missed_two_splits_joins_the_grandchild(start: StartCluster) -> None:
+    cluster, grandchild = start(machines=3, partitions=1), CHILD + 1
+    leader = cluster.leaders()[PARENT]
+    behind, other = sorted(cluster.machines.keys() - {leader})
+    cluster.cut(leader, behind)
+    for parent in (PARENT, CHILD):
+        begin_split(cluster, parent)
+        wait_for_partition(cluster, parent + 1)
+    cluster.machines[cluster.leaders()[grandchild]].process.host.start_transfer(grandchild, other)
+    cluster.run_for(1.5)
+    assert group_on(cluster, behind, grandchild).applied_index == group_on(cluster, other, grandchild).applied_index
+    assert not cluster.machines[behind].process.host.replicas[PARENT].state.lineage.splits
+
+    cluster.network.heal_all()
+    cluster.settle()
+    assert not cluster.leftover_data()
+
+
+@pytest.mark.fast
+@pytest.mark.parametrize("has_entry", [False, True])
+def test_a_voter_starts_the_child_from_its_own_rows_if_it_has_the_entry(start: StartCluster, has_entry: bool) -> None:
+    """An empty replica would make the voter drop its rows, which may be one of only two copies."""
+    cluster = miss_split(start, has_entry=has_entry)
+    replicas = cluster.machines["n5"].process.host.replicas
+    assert CHILD not in replicas
+    cluster.machines["n3"].process.host.start_transfer(CHILD, "n4")
+    cluster.run_for(1.0)
+    assert replicas[CHILD].state.lineage.is_shared == has_entry
+
+
+@pytest.mark.fast
+def test_a_disk_lost_before_the_split_does_not_keep_a_voter_out_of_the_child(start: StartCluster) -> None:
+    cluster = miss_split(start)
+    # A node that loses its disk marks every group that may ever exist, and only the existing ones are rebuilt.
+    store = cluster.machines["n5"].store
+    mark_rebuilding(store, [CHILD], nonce=7)
+    store.write_batch()
+    make_child_need_n5(cluster)
+    assert_child_serves(cluster)
+
+
+def test_a_voter_whose_parent_is_being_rebuilt_waits_for_the_split(start: StartCluster) -> None:
+    cluster = miss_split(start)
+    make_child_need_n5(cluster)
+    cluster.machines["n5"].lose_disk(restart_after_s=0.1)
+    cluster.run_for(4.0)
+    assert group_on(cluster, "n5", PARENT).journal.is_rebuilding
+    assert CHILD not in cluster.machines["n5"].process.host.replicas
+
+
+# ---------------------------------------------------------------------------------------------- the check itself
+@pytest.mark.fast
+def test_the_check_of_a_healed_majority_counts_terms(start: StartCluster) -> None:
+    cluster = start(machines=3, partitions=1)
+
+    def serve_and_transfer(_bound_s: float) -> None:
+        cluster.machines[cluster.leaders()[PARENT]].process.host.start_transfer(PARENT, None)
+        cluster.run_for(0.1)
+
+    with pytest.raises(Violation, match="group 1 went from term"):
+        check_service(cluster, [], serve_and_transfer, steady_s=1.0)
