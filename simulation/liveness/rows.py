@@ -92,7 +92,8 @@ def _rebuilds(view: ClusterSnapshot) -> Samples:
     for group_id in view.leaders:
         for node_id in (process.node_id for process in view.rebuilding(group_id)):
             if node_id in view.group(group_id).membership.members:
-                is_healthy = _can_progress(view, "rebuild", group_id)
+                # A node that is down cannot report its own rebuild.
+                is_healthy = view.is_healthy(nodes=[node_id]) and _can_progress(view, "rebuild", group_id)
                 snapshot = _snapshot(view, group_id, (node_id,))
                 yield Sample(f"group {group_id} on {node_id}", _catch_up(view, group_id), is_healthy, snapshot)
 
