@@ -15,10 +15,11 @@ nodes:
   - {id: n2, az: az-b, host: 127.0.0.1, port: 7102, metrics_port: 7202}
   - {id: n3, az: az-c, host: 127.0.0.1, port: 7103, metrics_port: 7203}
 
-# Routers serve DynamoDB clients over HTTP and the SDK (client/) over gRPC. A router prefers replicas in its own AZ for
+# Routers serve DynamoDB clients over HTTP and the SDK (client/) over gRPC. A router without `az` is regional, like
+# DynamoDB's endpoint: no AZ fault cuts it off. A router with `az` fails with that AZ, and prefers its replicas for
 # reads. `metrics_port` serves Prometheus metrics at /metrics and the web console at /.
 routers:
-  - {id: r1, az: az-a, http_host: 127.0.0.1, http_port: 8000, grpc_port: 8100, metrics_port: 7211}
+  - {id: r1, http_host: 127.0.0.1, http_port: 8000, grpc_port: 8100, metrics_port: 7211}
 
 # `count` is the initial number of partitions (Raft groups). With few cores, fewer partitions are faster. `count` and
 # `leaders` cannot be changed after the data directory has been created.
@@ -27,8 +28,8 @@ partitions:
   # count_max: 64                   # splits stop at this number of partitions
   replicas: 3
   # Placement of leaders in a healthy cluster. `spread` distributes them over all nodes. `one_az` places them in the
-  # first router's AZ, which is faster when nodes share cores. `auto` selects `one_az` if all nodes run on one machine
-  # with fewer cores than nodes, and `spread` otherwise.
+  # AZ that the first router reads from, which is faster when nodes share cores. `auto` selects `one_az` if all nodes
+  # run on one machine with fewer cores than nodes, and `spread` otherwise.
   leaders: auto
 
 # When a partition splits by itself (docs/reference/splits.md). Partitions never merge.

@@ -62,7 +62,7 @@ def _partitions(context: typer.Context) -> list[int]:
 complete_process = completer_for(_process_names)
 complete_node = completer_for(_node_ids)
 complete_router = completer_for(lambda context: [router.id for router in _settings(context).routers])
-complete_az = completer_for(lambda context: sorted(set(_settings(context).zones.values())))
+complete_az = completer_for(lambda context: _settings(context).azs)
 complete_partition = completer_for(_partitions)
 
 

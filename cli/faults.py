@@ -201,6 +201,8 @@ def az(
 ) -> None:
     """Isolate an availability zone, so that its nodes and routers can reach only each other.
 
+    A router without an AZ, such as the one in the default cluster, loses only its links to the nodes in this AZ.
+
     Example: trizone fault az az-b --for 10
     """
     cluster = _Cluster(data)
@@ -213,7 +215,7 @@ def az_rules(settings: ClusterSettings, name: str, *, for_s: float) -> Rules:
     try:
         return fault_rules.az_rules(name, nodes=nodes, routers=settings.routing_zones, for_s=for_s)
     except KeyError as error:
-        raise unknown_name("AZ", name, sorted(set(settings.zones.values()))) from error
+        raise unknown_name("AZ", name, settings.azs) from error
 
 
 @fault.command("slow-disk")

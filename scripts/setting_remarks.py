@@ -27,7 +27,9 @@ REMARKS: Mapping[str, str] = MappingProxyType(
         "nodes.data": "Data directory of the node, relative to the cluster's data directory. If empty, `nodes/ID` is "
         "used.",
         "routers.id": "Name of the router in commands, logs and metrics.",
-        "routers.az": "Availability zone of the router. The router prefers replicas in this AZ for reads.",
+        "routers.az": "Availability zone of the router. The router prefers replicas in this AZ for reads. Without "
+        "an AZ, the router is [regional](../guides/breaking.md#a-regional-router). If the key is omitted, a router in "
+        "an existing data directory keeps its AZ; `az: ''` removes it.",
         "routers.http_host": "Host that clients connect to.",
         "routers.http_port": "Port for the DynamoDB HTTP API.",
         "routers.grpc_port": "Port for the Python SDK. If 0, `trizone up` and `trizone init` choose a port near "
@@ -40,8 +42,9 @@ REMARKS: Mapping[str, str] = MappingProxyType(
         "`count` means `count`.",
         "partitions.replicas": "Number of replicas per partition, one in each of three AZs.",
         "partitions.leaders": "Placement of leaders in a healthy cluster. `spread` distributes them over all nodes. "
-        "`one_az` places them in the first router's AZ, which is faster when nodes share cores. `auto` selects "
-        "`one_az` if all nodes run on one machine with fewer cores than nodes, and `spread` otherwise.",
+        "`one_az` places them in the first router's AZ (for a regional router, the first AZ by name), which is faster "
+        "when nodes share cores. `auto` selects `one_az` if all nodes run on one machine with fewer cores than "
+        "nodes, and `spread` otherwise.",
         "splits.automatic": "Split partitions that are too large or too busy ([splits.md](splits.md)). If false, only "
         "`trizone partition split` splits them.",
         "splits.size_bytes": "Estimated size of a partition's items and index entries above which it splits.",

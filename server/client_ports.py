@@ -142,7 +142,7 @@ class PortBuilder:
     def _greeting(self) -> api_pb2.Greeting:
         return api_pb2.Greeting(
             router_id=self.own.id,
-            az=self.own.az,
+            az=self.settings.read_az_of(self.own.id),
             cluster_id=self.core.cluster.cluster_id,
             request_bytes_max=self.settings.limits.request_body_bytes_max,
             operation_ms=self.settings.timeouts.operation_ms,

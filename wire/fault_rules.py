@@ -35,9 +35,9 @@ def az_rules(
 
     `nodes` and `routers` map ids to AZs. Both nodes of a link get a cut, because a node that restarts loses its rules.
     Only the sending node gets a delay, because two delays would add up. The rule for a link between a node and a router
-    always goes to the node. Raises KeyError for an unknown AZ.
+    always goes to the node. A router whose AZ is empty is outside every AZ. Raises KeyError for an unknown AZ.
     """
-    if name not in nodes.values() and name not in routers.values():
+    if not name or name not in (*nodes.values(), *routers.values()):
         raise KeyError(f"there is no AZ {name!r} in this cluster")
     prefix = f"slow-{name}" if latency_ms else f"az-{name}"
     effects: dict[str, Any] = {"latency_ms": latency_ms} if latency_ms else {"cut": True}

@@ -27,7 +27,7 @@ def add(
         typer.Option(
             "--az",
             metavar="AZ",
-            help="AZ of the router (default: the one with the fewest routers).",
+            help="AZ of the router (default: the one from which the fewest routers read).",
             autocompletion=complete_az,
         ),
     ] = "",

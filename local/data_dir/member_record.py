@@ -129,6 +129,6 @@ def zone_for_node(layout: pb.Catalog) -> str:
 
 
 def zone_for_router(settings: ClusterSettings) -> str:
-    """Choose the AZ for a new router: among the AZs with nodes, the AZ with the fewest routers."""
-    counts = Counter(router.az for router in settings.routers)
+    """Choose the AZ for a new router: among the AZs with nodes, the AZ from which the fewest routers read."""
+    counts = Counter(settings.read_az_of(router.id) for router in settings.routers)
     return min({node.az for node in settings.nodes}, key=lambda az: (counts[az], az))

@@ -171,7 +171,7 @@ def add_router(folder: ClusterFolder, cluster: Supervisor, az: str = "", *, take
     with folder.changing_members() as members:
         settings = folder.settings()
         az = az or zone_for_router(settings)
-        check_az(az, set(settings.zones.values()))
+        check_az(az, settings.azs)
         used = {*settings.zones, *members.removed_routers, *members.removed_nodes}
         router_id = next(name for number in itertools.count(1) if (name := f"r{number}") not in used)
         like = next((router for router in settings.routers if is_own_host(router.http_host)), None)

@@ -93,6 +93,16 @@ def _choose_leaders(wanted: ClusterSettings, cores: int) -> Literal["spread", "o
     return "one_az" if is_one_machine and cores < len(wanted.nodes) else "spread"
 
 
+def _with_stored_router_azs(wanted: ClusterSettings, previous: ClusterSettings) -> ClusterSettings:
+    """A router whose `az` is omitted stays where it was. Older versions, which require an AZ, can then still start."""
+    stored = previous.routing_zones
+    routers = tuple(
+        router if "az" in router.model_fields_set else router.model_copy(update={"az": stored.get(router.id, "")})
+        for router in wanted.routers
+    )
+    return wanted.model_copy(update={"routers": routers})
+
+
 def differences(previous: ClusterSettings, wanted: ClusterSettings) -> list[str]:
     """Return one line for each setting in `wanted` that is incompatible with data written under `previous`."""
     found = []
@@ -139,6 +149,7 @@ def resolve(
     """
     if previous is not None:
         _check_compatible(previous.settings, wanted, folder)
+        wanted = _with_stored_router_azs(wanted, previous.settings)
     asked = list(_requested_ports(wanted))
     remembered = {use.given for use in previous.ports.values()} if previous is not None else set()
     chooser = _PortChooser(is_free, spare_ports, {use.asked for use, _ in asked} | link_ports(wanted) | remembered)

@@ -34,7 +34,8 @@ def process_table(status: ClusterStatus) -> FittedTable:
         table.add_row(f"node {node.id}", node.az, node.address, _text(node.pid), state, leads, " ".join(node.peers))
     for router in status.routers:
         state = "[green]serving[/]" if router.takes_writes else f"[red]{escape(_state(router))}[/]"
-        table.add_row(f"router {router.id}", router.az, router.endpoint, _text(router.pid), state, "", "")
+        az = router.az or "regional"
+        table.add_row(f"router {router.id}", az, router.endpoint, _text(router.pid), state, "", "")
         if router.grpc_address:
             table.add_row("", "", f"{router.grpc_address} (SDK)", "", "", "", "")
     for cache in status.cache_nodes:

@@ -210,7 +210,7 @@ class Supervisor:
         started.append(record)
         self._table.add(record)
         self._launcher.release(child)
-        self._echo(f"{title} ({self._settings.zones[name]}) started, pid {child.pid}")
+        self._echo(f"{title} ({self._settings.zones[name] or 'regional'}) started, pid {child.pid}")
 
     def _options_of(self, node: NodeSettings) -> list[str]:
         """Return the command-line options of an added node, which is not in cluster.yaml."""

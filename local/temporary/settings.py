@@ -17,8 +17,9 @@ def for_tests(
     """Apply the defaults of a temporary cluster in `directory`, except where the user's settings file has a value.
 
     The default is one partition, so that a stream has one shard, like that of a small table on AWS. The leaders are in
-    the router's AZ, so that reads are stale only when a test asks for it, whatever the number of cores. The nodes' data
-    is always in `directory`, because the paths in a settings file may belong to a cluster whose data matters.
+    the AZ that the router reads from, so that reads are stale only when a test asks for it, whatever the number of
+    cores. The nodes' data is always in `directory`, because the paths in a settings file may belong to a cluster whose
+    data matters.
     """
     has_count = is_users_file and "count" in settings.partitions.model_fields_set
     has_durability = is_users_file and "durability" in settings.model_fields_set

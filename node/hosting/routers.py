@@ -61,8 +61,8 @@ class Routers:
     def update_replicas(self, groups: Iterable[RaftReplica]) -> None:
         """Tell each replica on this node whether it serves reads, and set the configured artificial replica delay.
 
-        Routers normally read from their own AZ, so replicas serve reads while a router of this AZ is connected. A
-        replica that gets a read from another AZ marks itself as serving reads.
+        Each router names the AZ that it normally reads from, so replicas serve reads while a router that named this AZ
+        is connected. A replica that gets a read from any other router marks itself as serving reads.
         """
         settings = self._settings
         is_read = any(session.az == settings.az for session in self.sessions)

@@ -70,7 +70,7 @@ class Dispatcher:
         self._rng = rng
         self._tasks = tasks
         self._operation_s = settings.timeouts.operation_ms / 1000
-        az = settings.az_of(router_id)
+        az = settings.read_az_of(router_id)
         self._hello = data_pb2.RouterHello(
             router_id=router_id, cluster_id=cluster_id, az=az, process_id=rng.randbytes(8), level=LEVEL
         )

@@ -344,7 +344,9 @@ def test_added_and_drained_nodes_and_splits_are_shown(
     browser: str, npm_packages: Callable[[Path], Path], make_cluster: Callable[..., LocalCluster], tmp_path: Path
 ) -> None:
     session = beside(npm_packages(SOURCE), "nodes.mjs")
-    cluster = make_cluster(overrides={"fault_injection": {"enabled": True}, "partitions": {"count": 2}})
+    regional = [{"id": "r1", "http_port": 8000, "metrics_port": 7211}]
+    overrides = {"fault_injection": {"enabled": True}, "partitions": {"count": 2}, "routers": regional}
+    cluster = make_cluster(overrides=overrides)
     play(session, browser, cluster, tmp_path, "3")
     cluster.add_node("az-a")
     cluster.drain_node("n1")

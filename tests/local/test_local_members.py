@@ -66,6 +66,7 @@ def test_a_new_member_goes_to_the_az_that_needs_it_most() -> None:
     assert zone_for_node(layout) == "az-b"
     layout.nodes[2].lost = True
     assert zone_for_node(layout) == "az-c"
+    assert zone_for_router(FOUNDING) == "az-b"
     assert zone_for_router(Members().with_router(R2).applied_to(FOUNDING)) == "az-c"
 
 

@@ -326,3 +326,16 @@ def test_what_is_refused_names_the_commands_of_this_folder() -> None:
     with pytest.raises(CommandError) as running:
         run(previous=run(), running=["r1"], http_port=9000, commands=commands)
     assert "`trizone down --data 'my data'`" in running.value.hint
+
+
+@pytest.mark.parametrize(("written", "expected"), [("", "az-a"), (" az: '',", ""), (" az: az-c,", "az-c")])
+def test_router_keeps_its_stored_az_unless_the_settings_give_one(written: str, expected: str) -> None:
+    resolved = run(wanted(("id: r1, az: az-a,", f"id: r1,{written}")), previous=run())
+    assert resolved.settings.routing_zones == {"r1": expected, "r2": "az-b"}
+
+
+def test_regional_router_stays_regional_in_the_stored_settings() -> None:
+    settings = wanted(("id: r1, az: az-a,", "id: r1,"))
+    resolved = run(settings, previous=run(settings))
+    stored = load_settings(resolved.settings.model_dump_json(), "cluster.yaml", is_resolved=True)
+    assert stored.routing_zones == {"r1": "", "r2": "az-b"}

@@ -303,6 +303,12 @@ def test_json_has_every_value_and_survives_a_round_trip() -> None:
     assert document["routers"][0]["endpoint"] == "http://127.0.0.1:8000"
 
 
+def test_router_without_an_az_is_shown_as_regional() -> None:
+    status = collect(load_settings("", "defaults"), "c-1", LED, [RouterResponse("r1", True)], {})
+    assert list(process_table(status).columns[1].cells)[:4] == ["az-a", "az-b", "az-c", "regional"]
+    assert status.routers[0].az == ""
+
+
 def test_tables_show_every_process_partition_and_replica() -> None:
     processes = rendered(process_table(whole()))
     for text in ("node n1", "node n3", "router r1", "az-b", "127.0.0.1:7102", "http://127.0.0.1:8000", "serving", "77"):

@@ -234,6 +234,17 @@ def test_a_wrong_button_breaks_nothing(request_: dict[str, Any], text: str) -> N
         rules_for(request_, PLACES)
 
 
+@pytest.mark.parametrize("action", ["cut", "delay"])
+def test_az_fault_affects_a_regional_router_only_on_its_links_to_that_az(action: str) -> None:
+    targets = FaultTargets(PLACES.nodes, routers={"r1": ""}, addresses=PLACES.addresses)
+    request = {"action": action, "seconds": 5, "ms": 100}
+    for node, az in targets.nodes.items():
+        rules = rules_for(request | {"target": az}, targets)
+        assert [name for name, own in rules.items() if any(rule.link.router for rule in own)] == [node]
+    with pytest.raises(InvalidFault, match="no AZ ''"):
+        rules_for(request, targets)
+
+
 class CountedSnapshots:
     record_interval_s = 0.001
 

@@ -26,7 +26,7 @@ nodes:
   - {id: n2, az: az-b, port: 7102, metrics_port: 7202}
   - {id: n3, az: az-c, port: 7103, metrics_port: 7203}
 routers:
-  - {id: r1, az: az-a, http_port: 8000, grpc_port: 8100, metrics_port: 7211}
+  - {id: r1, http_port: 8000, grpc_port: 8100, metrics_port: 7211}
 """
 
 
@@ -186,15 +186,37 @@ def test_members_are_found_by_id_with_address_and_folder() -> None:
     [
         ("one_az", "az-b", "az-b"),
         pytest.param("one_az", "az-x", "az-a", id="no node where the first router is: the first AZ by name"),
+        pytest.param("one_az", "", "az-a", id="a regional router: the first AZ by name"),
         ("spread", "az-b", ""),
         pytest.param("auto", "az-b", "", id="resolved by nobody"),
     ],
 )
 def test_the_az_of_leaders_is_that_of_the_first_router(wish: str, router_az: str, expected: str) -> None:
-    text = GOOD.replace("id: r1, az: az-a", f"id: r1, az: {router_az}")
+    text = GOOD.replace("id: r1", f"id: r1, az: '{router_az}'")
     text += "  - {id: r2, az: az-c, http_port: 8001, metrics_port: 7212}\n"
     settings = load_settings(f"{text}partitions: {{leaders: {wish}}}\n", "good")
     assert settings.leaders_az == expected
+
+
+@pytest.mark.parametrize(
+    ("leaders", "first_az", "expected"),
+    [
+        ("spread", "", ["az-a", "az-b", "az-c", "az-a"]),
+        ("spread", "az-c", ["az-c", "az-a", "az-b", "az-c"]),
+        ("one_az", "", ["az-a"] * 4),
+        ("one_az", "az-c", ["az-c"] * 4),
+    ],
+)
+def test_regional_routers_read_from_the_leaders_az_or_take_the_azs_in_turn(
+    leaders: str, first_az: str, expected: list[str]
+) -> None:
+    text = GOOD.replace("id: r1", f"id: r1, az: '{first_az}'")
+    text += "".join(
+        f"  - {{id: r{number}, http_port: 800{number}, metrics_port: 721{number}}}\n" for number in (2, 3, 4)
+    )
+    settings = load_settings(f"{text}partitions: {{leaders: {leaders}}}\n", "good")
+    assert [settings.read_az_of(router.id) for router in settings.routers] == expected
+    assert settings.azs == ["az-a", "az-b", "az-c"]
 
 
 def test_a_process_listens_where_others_dial_it_or_where_it_is_told() -> None:

@@ -84,11 +84,12 @@ class NodeSettings(Section):
         return self.data or f"nodes/{self.id}"
 
 
-class RouterSettings(Section):
+class RouterSettings(ExtendedSection):
     """A router, with its ports for HTTP clients, the gRPC SDK and metrics."""
 
     id: Identifier
-    az: Identifier
+    # Empty for a regional router, which no AZ fault cuts off.
+    az: Annotated[str, StringConstraints(pattern=r"^[a-z0-9-]{0,32}$")] = ""
     http_host: Host = "127.0.0.1"
     http_port: Port
     # If 0, `trizone up` and `init` choose a port near `http_port`. A router that is started with 0 serves no gRPC.
@@ -96,6 +97,8 @@ class RouterSettings(Section):
     metrics_port: Port
     # The address to bind, if it is not `http_host`.
     listen_host: ListenHost = ""
+
+    newer_keys = ("az",)
 
     @property
     def bind_host(self) -> str:
@@ -256,8 +259,13 @@ class ClusterSettings(ExtendedSection):
 
     @property
     def zones(self) -> dict[str, str]:
-        """AZ of every node, router and cache node by id."""
+        """AZ of every node, router and cache node by id. It is empty for a regional router."""
         return {node.id: node.az for node in self.nodes} | self.routing_zones
+
+    @property
+    def azs(self) -> list[str]:
+        """The names of the AZs that have any process, sorted."""
+        return sorted(set(self.zones.values()) - {""})
 
     @property
     def routing_zones(self) -> dict[str, str]:
@@ -310,9 +318,17 @@ class ClusterSettings(ExtendedSection):
         """Return the node with this id. Raises KeyError if there is none."""
         return next((node for node in self.nodes if node.id == node_id), None) or _missing("node", node_id)
 
-    def az_of(self, router_id: str) -> str:
-        """The AZ of a process that routes requests: a router or a cache node. Raises KeyError."""
-        return next((one.az for one in self.dax.nodes if one.id == router_id), "") or self.router(router_id).az
+    def read_az_of(self, router_id: str) -> str:
+        """The AZ whose replicas a router or a cache node prefers for eventually consistent reads. Raises KeyError.
+
+        A regional router also prefers one AZ, so that only the followers in that AZ need every commit at once. It
+        takes the leaders' AZ if there is one. Otherwise the regional routers take the nodes' AZs in turn.
+        """
+        if az := self.routing_zones[router_id] or self.leaders_az:
+            return az
+        azs = sorted({node.az for node in self.nodes})
+        regional = [router.id for router in self.routers if not router.az]
+        return azs[regional.index(router_id) % len(azs)]
 
     def with_router_replicas(self, router_ids: Iterable[str]) -> ClusterSettings:
         """Add the routers that were created by scaling a listed one: `router-b-1` gets the settings of `router-b-0`."""
@@ -358,12 +374,13 @@ def _with_built_in_processes(given: dict[str, Any]) -> dict[str, Any]:
             for number, letter in enumerate("abc", start=1)
         )
     try:
-        # The user's nodes may have other AZs. A router in an AZ without nodes would have no local replicas.
         azs = [NodeSettings.model_validate(node).az for node in nodes] or ["az-a"]
     except (ValidationError, TypeError):
         azs = ["az-a"]  # the mistake in `nodes` is reported by the caller
     if routers is None:
-        routers = (RouterSettings(id="r1", az=azs[0], http_port=8000, grpc_port=8100, metrics_port=7211),)
+        router = RouterSettings(id="r1", http_port=8000, grpc_port=8100, metrics_port=7211)
+        # Only the default cluster has a regional router. With the user's own nodes, it is in the first node's AZ.
+        routers = (router if given.get("nodes") is None else router.model_copy(update={"az": azs[0]}),)
     return given | {"nodes": nodes, "routers": routers, "dax": _with_built_in_cache_nodes(given.get("dax", False), azs)}
 
 

@@ -8,6 +8,14 @@ const ROW_PX = 30;
 const ROW_PX_DENSE = 22;
 const ROWS_DENSE = 12;
 
+// The names and the problems of the routers in `az`, which is empty for regional routers.
+function routerTexts(all, az) {
+  const routers = all.filter((router) => router.az === az);
+  const silence = (router) => (router.reason === "timed out" ? "is not responding: " : "is down: ");
+  const trouble = routers.filter((router) => router.reason).map((router) => `${router.id} ${router.responds ? "" : silence(router)}${router.reason}`);
+  return { names: routers.length ? `router ${listed(routers.map((router) => router.id))}` : "", trouble: trouble.join("; ") };
+}
+
 export class ClusterMap {
   // `press(action, target)` is called by fault buttons.
   constructor(root, press) {
@@ -25,6 +33,9 @@ export class ClusterMap {
     if (shape !== this.shape) this.build(shape);
     for (const node of snapshot.nodes) this.updateNode(node);
     for (const [az, zone] of this.zones) this.updateZone(az, zone);
+    const regional = routerTexts(snapshot.routers, "");
+    setText(this.regional.names, regional.names && `Regional ${regional.names}, outside every AZ`);
+    setText(this.regional.trouble, regional.trouble);
     this.layOut();
   }
 
@@ -44,7 +55,8 @@ export class ClusterMap {
     grid.style.setProperty("--nodes", nodes.length);
     this.grid = h("div", { class: "map-inner" }, grid, this.drawing);
     this.grid.style.setProperty("--nodes", nodes.length);
-    this.root.replaceChildren(this.grid);
+    this.regional = { names: h("span", { class: "more" }), trouble: h("span", { class: "more bad" }) };
+    this.root.replaceChildren(h("p", { class: "regional" }, this.regional.names, this.regional.trouble), this.grid);
   }
 
   buildNode(node) {
@@ -101,13 +113,10 @@ export class ClusterMap {
     const faults = this.snapshot.nodes.flatMap((node) => node.faults);
     const isCut = faults.some((fault) => fault.startsWith(`az-${az}-`));
     const isSlow = faults.some((fault) => fault.startsWith(`slow-${az}-`));
-    const routers = this.snapshot.routers.filter((router) => router.az === az);
-    const silence = (router) => (router.reason === "timed out" ? "is not responding: " : "is down: ");
-    const trouble = routers.filter((router) => router.reason).map((router) => `${router.id} ${router.responds ? "" : silence(router)}${router.reason}`);
+    const { names, trouble } = routerTexts(this.snapshot.routers, az);
     zone.card.dataset.state = isCut ? "cut" : isSlow ? "slow" : "up";
-    const own = routers.length ? `router ${listed(routers.map((router) => router.id))}` : "";
-    setText(zone.state, isCut ? "cut off" : isSlow ? "delayed" : own);
-    setText(zone.trouble, trouble.join("; "));
+    setText(zone.state, isCut ? "cut off" : isSlow ? "delayed" : names);
+    setText(zone.trouble, trouble);
     this.bands.get(az).dataset.state = zone.card.dataset.state;
   }
 

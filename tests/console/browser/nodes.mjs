@@ -12,6 +12,7 @@ async function seeTheNodes() {
   await page.waitForFunction((wanted) => document.querySelectorAll(".node").length === wanted, Number(nodes));
   for (const text of events) await page.locator("#events").getByText(text).first().waitFor();
   await page.locator('#top[data-state="up"]').waitFor();
+  await page.getByText("Regional router r1, outside every AZ").waitFor();
   assert.equal(await page.getByRole("button", { name: "Kill" }).count(), Number(nodes));
   assert.equal(await page.getByRole("link", { name: "DAX" }).count(), 0);
 }
