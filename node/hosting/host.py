@@ -85,15 +85,7 @@ class NodeHost:
             self.disk_reads.try_load,
             settings.pages_max,
         )
-        cluster = self._cluster = CatalogCluster(
-            self._known_catalog.newest,
-            settings.partitions,
-            leader_of=self._leader_of,
-            send=self._send_to_partition,
-            space=self.space,
-            index_wait_ms=settings.index_wait_ms,
-            capacity=settings.capacity,
-        )
+        self._cluster = self._create_cluster_view(settings)
         parts = NodeParts(
             settings=settings,
             store=store,
@@ -104,7 +96,7 @@ class NodeHost:
             range_slices=self._range_slices,
             disk_reads=self.disk_reads,
             compute=partial(self._compute, "writes"),
-            cluster=cluster,
+            cluster=self._cluster,
             writes=self.memory,
             transactions=self.transactions,
             catalog=self._known_catalog,
@@ -124,6 +116,17 @@ class NodeHost:
             self.manager.open(group_id, voters)
         # Opening the groups may have added a first entry, or the deletion of a partial snapshot, to the batch.
         self._turns.kick()
+
+    def _create_cluster_view(self, settings: HostSettings) -> CatalogCluster:
+        return CatalogCluster(
+            self._known_catalog.newest,
+            settings.partitions,
+            leader_of=self._leader_of,
+            send=self._send_to_partition,
+            space=self.space,
+            index_wait_ms=settings.index_wait_ms,
+            capacity=settings.capacity,
+        )
 
     def leadership_changed(self, group_id: int) -> None:
         """Record a change of leader or term, and notify the routers."""

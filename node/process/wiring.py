@@ -141,9 +141,7 @@ class NodeProcess:
         self.metrics = NodeMetrics(registry)
         damage = start.damage or store.cut
         self.metrics.store_damaged.set(bool(damage))
-        self.registry = registry
-        self.store = store
-        self.start = start
+        self.registry, self.store, self.start = registry, store, start
         self.loop = UvLoop(Pacer(settings.replication.pacing_us // 4))
         self.links = PeerLinks()
         self.pacer = Pacer(settings.replication.pacing_us)

@@ -114,8 +114,9 @@ def keep_faulty(cluster: Cluster, machine: Machine, rng: random.Random) -> None:
         cluster.world.trace_event(f"{machine.node_id} stays paused")
         process.pause(math.inf)
     else:
-        for peer in (one for one in cluster.machines if one != machine.node_id):
+        for peer in (one for one in (*cluster.machines, *cluster.routers) if one != machine.node_id):
+            links = cluster.pipes if peer in cluster.routers else cluster.network
             outgoing, incoming = (machine.node_id, peer), (peer, machine.node_id)
             for pair in rng.choice(((outgoing,), (incoming,), (outgoing, incoming), ())):
                 cluster.world.trace_event(f"link {pair[0]}>{pair[1]} stays cut")
-                cluster.network.cut(*pair, math.inf)
+                links.cut(*pair, math.inf)
