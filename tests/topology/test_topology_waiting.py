@@ -143,3 +143,11 @@ def test_encryption_waits_for_a_follower_that_is_cut_off_from_its_leader() -> No
     assert lines(layout, statuses_of(layout, cut=["n1-n3"]), "Orders") == [
         "the encryption of Orders cannot finish while node n3 is cut off from n1"
     ]
+
+
+def test_a_snapshot_waits_for_the_link_to_the_leader() -> None:
+    layout = layout_of()
+    statuses = statuses_of(layout, cut=["n1-n3"])
+    assert lines(layout, statuses) == []
+    statuses["n1"].replicas[2].first_index = 100
+    assert lines(layout, statuses) == ["the snapshot of partition 2 cannot finish while node n3 is cut off from n1"]

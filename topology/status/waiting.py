@@ -108,6 +108,9 @@ class _Cluster:
         arriving = [node_id for node_id in wanted if node_id not in voters]
         needed["move"] = arriving + needed["rebuild"] if partition.target_replicas or arriving else []
         needed["split"] = needed["move"] if partition.split.child else []
+        # These voters respond, but the leader no longer has the log entries that they lack.
+        behind = (name for name, one in replicas.items() if one.last_index + 1 < replicas[leader].first_index)
+        needed["snapshot"] = [node_id for node_id in behind if node_id in voters]
         if partition.preferred_leader in wanted and partition.preferred_leader != leader:
             needed["hand-over"] = [partition.preferred_leader, *needed["rebuild"]]
         for job, node_ids in needed.items():
