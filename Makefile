@@ -185,12 +185,12 @@ soak: $(TESTS) compile
 	@$(BIN)/python -m simulation --all --soak --seconds $(or $(SECONDS),1800) --first $(or $(FIRST),$$(date +%s))
 
 # Simulate every single fault against every activity, and write the table in docs/reference/operating_under_fault.md.
-#   ACTIVITY=, FAULT=, VICTIM=  run only a part, and leave the page unchanged
-#   SEED=K                      start the faults at other points
-#   TRACE=1                     print the event traces
+#   ACTIVITY=, FAULT=, VICTIM=, START=  run only a part, and leave the page unchanged
+#   SEED=K                              start the faults at other points
+#   TRACE=1                             print the event traces
 .PHONY: matrix
 matrix: $(TESTS)
-	@$(BIN)/python -m simulation.matrix $(if $(ACTIVITY),--activity $(ACTIVITY)) $(if $(FAULT),--fault $(FAULT)) $(if $(VICTIM),--victim $(VICTIM)) $(if $(SEED),--seed $(SEED)) $(if $(TRACE),--trace)
+	@$(BIN)/python -m simulation.matrix $(if $(ACTIVITY),--activity $(ACTIVITY)) $(if $(FAULT),--fault $(FAULT)) $(if $(VICTIM),--victim $(VICTIM)) $(if $(START),--start $(START)) $(if $(SEED),--seed $(SEED)) $(if $(TRACE),--trace)
 
 # Change one condition of the replication code at a time, and list the changes that no seed or test notices.
 .PHONY: mutants

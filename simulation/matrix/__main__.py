@@ -52,8 +52,8 @@ def table(outcomes: dict[Case, SeedOutcome]) -> str:
 
 def _describe(case: Case, outcome: SeedOutcome) -> str:
     status = "FAILED" if has_failed(outcome) else f"known limit ({FOUR_VOTERS})"
-    options = f"ACTIVITY={case.activity} FAULT={case.fault} VICTIM={','.join(case.victim)} SEED={case.seed}"
-    return f"{status}: {outcome.violation}\nrepeat with: make matrix {options} TRACE=1"
+    options = f"ACTIVITY={case.activity} FAULT={case.fault} VICTIM={','.join(case.victim)} START={case.start}"
+    return f"{status}: {outcome.violation}\nrepeat with: make matrix {options} SEED={case.seed} TRACE=1"
 
 
 def main(arguments: list[str], page: Path = PAGE) -> int:
@@ -62,6 +62,7 @@ def main(arguments: list[str], page: Path = PAGE) -> int:
     parser.add_argument("--activity", choices=ACTIVITIES, help="run only this activity")
     parser.add_argument("--fault", choices=FAULTS, help="run only this fault")
     parser.add_argument("--victim", help="run only this victim, such as n1 or n1,n2")
+    parser.add_argument("--start", type=int, help="run only this start, a percentage of the activity's steps")
     parser.add_argument("--seed", type=int, default=1, help="seed, which also shifts the faults' starts (default 1)")
     parser.add_argument("--trace", action="store_true", help="run in this process, and print the event traces")
     options = parser.parse_args(arguments)
@@ -72,6 +73,7 @@ def main(arguments: list[str], page: Path = PAGE) -> int:
         if options.activity in (None, case.activity)
         and options.fault in (None, case.fault)
         and options.victim in (None, ",".join(case.victim))
+        and options.start in (None, case.start)
     }
     if not selected:
         parser.error("no run matches these filters")

@@ -42,8 +42,8 @@ class Case(NamedTuple):
     fault: str
     victim: Victim
     seed: int
-    # When the fault begins, as a fraction of the activity's steps.
-    start: float
+    # When the fault begins, as a percentage of the activity's steps.
+    start: int
 
 
 def cases(seed: int) -> list[Case]:
@@ -56,10 +56,11 @@ def cases(seed: int) -> list[Case]:
             needed = set(activity.last_majority)
             victims = [one for one in fault.victims(nodes) if len(needed.intersection(one)) <= fault.is_link]
             shift = random.Random(f"{seed}/{name}/{fault_name}").random()
-            found += [
-                Case(name, fault_name, victim, seed, (shift + number / len(victims)) % 1)
-                for number, victim in enumerate(victims)
-            ]
+            for number, victim in enumerate(victims):
+                # An AZ with two nodes is most dangerous while a replica moves between them, so it gets more starts.
+                runs = 6 if len(set(nodes).intersection(victim)) > 1 and not fault.is_link else 1
+                starts = (shift + number / len(victims) + run / runs for run in range(runs))
+                found += [Case(name, fault_name, victim, seed, int(100 * start) % 100) for start in starts]
     return found
 
 
@@ -135,7 +136,7 @@ class _Run:
 
         def note_step() -> bool:
             groups = [
-                (replica.group.membership.index, replica.group.term, replica.group.follower.snapshot.is_active)
+                (replica.group.membership.index, replica.group.term, *replica.group.snapshot_progress().values())
                 for process in self.activity.home.context.processes()
                 for replica in process.host.replicas.values()
             ]
@@ -196,7 +197,7 @@ class _Run:
     def has_lost_two_of_four_voters(self, victim: Victim) -> bool:
         replicas = [one for process in self.activity.home.context.processes() for one in process.host.replicas.values()]
         voters = [set(replica.group.membership.voters) for replica in replicas]
-        return any(len(one) == 4 and len(one.intersection(victim)) == 2 for one in voters)
+        return any(len(one) == 4 and len(one & {*victim, *self.activity.lost}) == 2 for one in voters)
 
 
 @cache
@@ -214,7 +215,7 @@ def run_case(case: Case, trace: Trace | None = None) -> SeedOutcome:
         with closing(_Run(case.activity, case.seed, trace)) as run:
             try:
                 run.begin()
-                run.execute(case, steps[int(case.start * len(steps))])
+                run.execute(case, steps[case.start * len(steps) // 100])
             except Violation as error:
                 violation = str(error)
                 if not FAULTS[case.fault].is_link and run.has_lost_two_of_four_voters(case.victim):

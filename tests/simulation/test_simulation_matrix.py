@@ -15,7 +15,7 @@ from simulation.outcome import SeedOutcome
 pytestmark = [pytest.mark.simulation, pytest.mark.fast]
 
 
-def case(activity: str, fault: str, *victim: str, start: float = 0.0) -> Case:
+def case(activity: str, fault: str, *victim: str, start: int = 0) -> Case:
     return Case(activity, fault, victim, seed=1, start=start)
 
 
@@ -27,15 +27,28 @@ def name_of(case: Case) -> str:
     "sample",
     [
         case("backfill", "link-cut", "n1", "n3"),
-        case("backfill", "az-isolated", "n3", start=0.03),
-        case("transactions", "az-killed", "n1", "r1", start=0.5),
-        case("transactions", "router-link-cut", "r1", "n2", start=0.5),
+        case("backfill", "az-isolated", "n3", start=3),
+        case("transactions", "az-killed", "n1", "r1", start=50),
+        case("transactions", "router-link-cut", "r1", "n2", start=50),
     ],
     ids=name_of,
 )
 def test_single_fault_stops_nothing(sample: Case) -> None:
     outcome = run_case(sample)
     assert (outcome.violation, outcome.situations) == ("", [])
+
+
+@pytest.mark.slow
+def test_snapshot_over_a_cut_link_is_reported_as_waiting() -> None:
+    outcome = run_case(case("snapshot", "link-cut", "n1", "n3"))
+    assert (outcome.violation, outcome.situations) == ("", [WAITS])
+
+
+@pytest.mark.slow
+def test_az_failure_with_four_voters_is_reported_as_a_known_limit() -> None:
+    selected = [one for one in cases(1) if one[:3] == ("move", "az-killed", ("n1", "n4", "r1"))]
+    failures = [outcome for outcome in map(run_case, selected) if outcome.violation]
+    assert {tuple(outcome.situations) for outcome in failures} == {(FOUR_VOTERS,)}
 
 
 def test_run_fails_when_a_partition_loses_its_majority() -> None:
