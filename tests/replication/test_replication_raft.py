@@ -115,6 +115,20 @@ def test_a_replica_that_does_not_lead_rejects_proposals_without_calling_back(lon
     assert given == []
 
 
+def test_a_snapshot_starts_only_after_the_follower_has_responded(lone: Lone) -> None:
+    """A node that has not opened its replica drops the chunks, and would then wait for the snapshot to time out."""
+    term = lone.elect()
+    outcomes_of(lone)
+    lone.sync()
+    lone.acknowledge()
+    lone.replica.drop_entries(lone.replica.applied_index)
+    lone.tick(SETTINGS.heartbeat_s * 1.1)
+    assert lone.take_sent(Kind.SNAPSHOT_CHUNK) == []
+    lone.receive(Kind.APPEND_REJECTED, term, "n3")
+    lone.tick(SETTINGS.heartbeat_s * 1.1)
+    assert len(lone.take_sent(Kind.SNAPSHOT_CHUNK)) == 1
+
+
 # ---------------------------------------------------------------------------------------------- losing leadership
 @pytest.mark.parametrize(
     ("kind", "fields"),
