@@ -103,8 +103,7 @@ class RaftReplica:
 
     @property
     def is_ready_leader(self) -> bool:
-        leader = self.leader
-        return leader is not None and leader.is_ready
+        return self.leader is not None and self.leader.is_ready
 
     def status(self) -> GroupStatus:
         role = _ROLE_NAMES[self.engine.role] if self.members.is_voter else "learner"
@@ -142,9 +141,7 @@ class RaftReplica:
         return {} if self.leader is None else self.leader.replicator.snapshots.progress()
 
     def last_unapplied_containing(self, part: bytes) -> int:
-        """The index of the newest unapplied entry that contains `part`, or 0. Only the last few entries are
-        searched.
-        """
+        """The index of the newest unapplied entry that contains `part`, or 0. Searches only the last few."""
         if not part:
             return 0
         size, applied_index = 0, self.engine.applied_index
