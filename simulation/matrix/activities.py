@@ -215,7 +215,7 @@ class _Replication(Activity):
         return here == there
 
 
-ACTIVITIES = {
+ACTIVITIES: dict[str, type[Activity]] = {
     "items": _workload(Load.REGISTERS, request_rate=10.0),
     "transactions": _workload(Load.TRANSFERS, request_rate=10.0),
     "global-index": _workload(Load.INDEXES),
