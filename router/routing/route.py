@@ -23,13 +23,8 @@ class Route:
         self.probe_count = 0
 
     def has_deposed(self, node_id: str, pending: Pending) -> bool:
-        """Whether a node other than `node_id` now leads, in a later term than the one that `pending` is addressed to.
-
-        If `pending` is addressed to no term, it is enough that another node leads.
-        """
-        if self.leader in ("", node_id):
-            return False
-        return self.leader_term > pending.term or not pending.term
+        """Whether a node other than `node_id` now leads, in the term that `pending` is addressed to or a later one."""
+        return self.leader not in ("", node_id) and self.leader_term >= pending.term
 
     def reads_of(self, pending: Pending, *, avoids_leader: bool) -> tuple[str, ...]:
         """Return the replicas in the order in which an eventually consistent read should try them. Hot path."""

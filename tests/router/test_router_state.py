@@ -331,6 +331,19 @@ def test_write_that_probes_a_dead_node_during_an_election_is_retried() -> None:
     assert [operation.term for operation in harness.sendings_of(pending)] == [7, 8]
 
 
+def test_write_that_probes_a_paused_node_is_retried_when_another_node_wins_its_term() -> None:
+    harness = Harness()
+    harness.hint("n2", "", 7)
+    pending = harness.submit(pb.PUT)
+    harness.advance(limits.PROBE_MS / 1000)
+    harness.write_frames()
+    probed = pending.node
+    winner = next(node_id for node_id in NODES if node_id != probed)
+    harness.hint(winner, winner, 7)
+    harness.advance(SILENT_S)
+    assert harness.nodes_of(pending) == [probed, winner]
+
+
 def test_write_reaches_a_leader_whose_term_is_lower_than_the_routers() -> None:
     harness = Harness()
     harness.hint("n1", "", 6)
