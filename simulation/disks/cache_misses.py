@@ -5,6 +5,9 @@ from __future__ import annotations
 import random
 from typing import NamedTuple
 
+# Applies to the seeds with cache misses.
+_HANG_PROBABILITY = 0.5
+
 
 class CacheMisses(NamedTuple):
     """The longest time that a read of a working disk takes, and how long its rows stay cached at most."""
@@ -21,4 +24,4 @@ def cache_misses_of(seed: int) -> CacheMisses | None:
     if draw.random() >= 1 / 3:
         return None
     read_s = draw.choice((0.002, 0.02, 0.1))
-    return CacheMisses(read_s, int(read_s * draw.choice((20_000, 100_000))), may_hang=draw.random() < 0.5)
+    return CacheMisses(read_s, int(read_s * draw.choice((20_000, 100_000))), may_hang=draw.random() < _HANG_PROBABILITY)

@@ -16,6 +16,7 @@ import pytest
 
 from router.routing.state import RoutingState
 from simulation import knobs, run
+from simulation.disks import cache_misses
 from simulation.knobs import Fault, Knobs, Load, draw_knobs
 from simulation.run import run_seed
 from wire import data_pb2
@@ -81,6 +82,7 @@ class Defect:
         patch.setattr(knobs, "_NODE_CHANGES_PROBABILITY", 0.0)
         patch.setattr(knobs, "_SPLITS_PROBABILITY", 0.0)
         patch.setattr(knobs, "_EXTRA_LOADS_PROBABILITY", 0.0)
+        patch.setattr(cache_misses, "_HANG_PROBABILITY", 0.0)
         patch.setattr(knobs, "_VECTOR_REMAINDERS", ())
         patch.setattr(knobs, "_ENCRYPTED_REMAINDERS", ())
         patch.setattr(run, "draw_knobs", lambda randomness: self._shaped(draw_knobs(randomness)))
