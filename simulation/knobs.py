@@ -420,8 +420,7 @@ def with_expiry(drawn: Knobs, randomness: random.Random) -> Knobs:
 
 def with_operators(drawn: Knobs, seed: int, splits: bool | None = None) -> Knobs:
     """Add the seed's node changes, encryption, splits and cache misses to `drawn`."""
-    drawn = with_cache_misses(drawn, seed)
-    return with_splits(with_encryption(with_node_changes(drawn, seed), seed), seed, splits)
+    return with_splits(with_encryption(with_node_changes(with_cache_misses(drawn, seed), seed), seed), seed, splits)
 
 
 def with_cache_misses(drawn: Knobs, seed: int) -> Knobs:

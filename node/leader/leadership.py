@@ -265,9 +265,12 @@ class Leadership:
         vote = self._context.transactions.open.get(operation.key)
         keys = keys_read_by(operation, self._state) if vote is None else vote.keys
         others = misses_of(self.pending.newest, keys + collection_keys(keys, self._state))
+        loaded = partial(self._loaded, order_key(operation))
         # A write whose load is refused expires. An urgent one never expires, so it must get its load.
-        load = self._disk_reads.load if operation.kind in URGENT else self._disk_reads.try_load
-        load(misses + others, partial(self._loaded, order_key(operation)))
+        if operation.kind in URGENT:
+            self._disk_reads.load(misses + others, loaded)
+        else:
+            self._disk_reads.try_load(misses + others, loaded)
 
     def _loaded(self, key: OrderKey) -> None:
         self._writes.unpark(key)

@@ -106,7 +106,7 @@ class Transfer:
             if self._is_invited:
                 # A write that is appended before the target's vote request arrives would make the target lose.
                 self.paused_until = now + TRANSFER_PAUSE_S
-        is_refused = self._target in refused or (bool(refused) and group.is_transfer_refused_by_all())
+        is_refused = self._target in refused or (bool(refused) and not group.members.transfer_candidates)
         if now >= self.paused_until or is_refused or not group.is_leader:
             self.paused_until = 0.0
             return True

@@ -450,7 +450,7 @@ async def transfer_all(
     """
     for _ in range(int(within_s / _STEP_S)):
         still_led = set(groups) & set(host.led_groups())
-        if all(host.group(group_id).is_transfer_refused_by_all() for group_id in still_led):
+        if not any(host.group(group_id).members.transfer_candidates for group_id in still_led):
             break
         for group_id in still_led:
             host.start_transfer(group_id, target)

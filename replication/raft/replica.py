@@ -181,9 +181,6 @@ class RaftReplica:
         """Ask `target`, or any follower if None, to campaign now. Returns False if no such follower is caught up."""
         return self.leader is not None and self.leader.transfer(target)
 
-    def is_transfer_refused_by_all(self) -> bool:
-        return not self.members.transfer_candidates
-
     def expedite_commits(self) -> None:
         """Notify each follower of commits at once, as if it served reads, until its next acknowledgement."""
         for progress in self._followers().values():
