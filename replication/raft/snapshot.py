@@ -120,7 +120,8 @@ class SnapshotSender:
 
     def acknowledged(self, chunks: int, now: float) -> None:
         """Record that the follower has received the first `chunks` chunks."""
-        if chunks > self._acknowledged:
+        # A higher number than was sent is left over from an earlier snapshot at the same index.
+        if self._acknowledged < chunks <= self._sent:
             self._acknowledged = chunks
             self.progress_at = max(self.progress_at, now)
 

@@ -112,6 +112,15 @@ def test_no_more_chunks_are_sent_than_the_window_allows() -> None:
     assert [message.chunk_number for message in source.next_messages(6)] == [3, 4]
 
 
+def test_an_acknowledgement_from_an_earlier_attempt_does_not_widen_the_window() -> None:
+    source = sender(window=1)
+    source.next_messages(6)
+    source.acknowledged(3, 1.0)
+    assert source.next_messages(6) == []
+    source.acknowledged(1, 1.0)
+    assert [message.chunk_number for message in source.next_messages(6)] == [1]
+
+
 def test_every_chunk_has_the_snapshot_position_and_only_the_last_is_flagged() -> None:
     chunks = all_chunks()
     assert len(chunks) > 5
