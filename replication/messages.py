@@ -77,6 +77,11 @@ class Kind(enum.IntEnum):
     # group `parent`. The response has it in (`index`, `log_term`), or 0 if the responder does not know it.
     SPLIT_QUERY = 43
     SPLIT_POSITION = 44
+    # Before a recovered parent repeats a split, its leader asks whether a replica of the child has survived. Both
+    # responses repeat the leader's `term`.
+    CHILD_QUERY = 45
+    CHILD_FOUND = 46
+    CHILD_MISSING = 47
 
 
 # The messages that are accepted only from members.

@@ -85,6 +85,8 @@ HUNG_DISKS_LEVEL = 12
 TRANSFER_CHECK_LEVEL = 12
 # A node that has missed a split asks the child's replicas about it (SPLIT_QUERY and SPLIT_POSITION).
 SPLIT_QUERY_LEVEL = 12
+# A parent that repeats a split keeps a child that has survived (CHILD_QUERY to CHILD_MISSING, and Split.child_exists).
+CHILD_QUERY_LEVEL = 12
 
 # The level that each CatalogCommand requires. An older catalog replica would ignore an unknown command and diverge.
 # `set_level` requires none, because it is proposed only when every process supports the new level.

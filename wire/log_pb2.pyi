@@ -207,7 +207,7 @@ class TargetSplit(_message.Message):
     def __init__(self, target: _Optional[int] = ..., children: _Optional[_Iterable[_Union[_data_pb2.ChildRange, _Mapping]]] = ...) -> None: ...
 
 class Split(_message.Message):
-    __slots__ = ("child", "first_hash", "end", "parent_first_hash", "voters", "term", "index", "hybrid_time")
+    __slots__ = ("child", "first_hash", "end", "parent_first_hash", "voters", "term", "index", "hybrid_time", "child_exists")
     CHILD_FIELD_NUMBER: _ClassVar[int]
     FIRST_HASH_FIELD_NUMBER: _ClassVar[int]
     END_FIELD_NUMBER: _ClassVar[int]
@@ -216,6 +216,7 @@ class Split(_message.Message):
     TERM_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     HYBRID_TIME_FIELD_NUMBER: _ClassVar[int]
+    CHILD_EXISTS_FIELD_NUMBER: _ClassVar[int]
     child: int
     first_hash: bytes
     end: bytes
@@ -224,7 +225,8 @@ class Split(_message.Message):
     term: int
     index: int
     hybrid_time: int
-    def __init__(self, child: _Optional[int] = ..., first_hash: _Optional[bytes] = ..., end: _Optional[bytes] = ..., parent_first_hash: _Optional[bytes] = ..., voters: _Optional[_Iterable[str]] = ..., term: _Optional[int] = ..., index: _Optional[int] = ..., hybrid_time: _Optional[int] = ...) -> None: ...
+    child_exists: bool
+    def __init__(self, child: _Optional[int] = ..., first_hash: _Optional[bytes] = ..., end: _Optional[bytes] = ..., parent_first_hash: _Optional[bytes] = ..., voters: _Optional[_Iterable[str]] = ..., term: _Optional[int] = ..., index: _Optional[int] = ..., hybrid_time: _Optional[int] = ..., child_exists: bool = ...) -> None: ...
 
 class LineageRecord(_message.Message):
     __slots__ = ("first_hash", "end", "parent", "birth_time", "waits_for_parent", "children")

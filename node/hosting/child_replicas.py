@@ -34,6 +34,8 @@ class ChildBirths:
 
     def begin(self, parent_id: int, split: log_pb2.Split) -> bool:
         store, journal = self._parts.store, self._replicas.groups[parent_id].journal
+        if split.child_exists:
+            return False
         # A replica that joined after the split may still receive the entry, if the log has not been truncated.
         if self._parts.settings.node_id not in split.voters or not can_create_group(
             store, split.child, journal, split.index
@@ -71,7 +73,9 @@ class ChildBirths:
         store, parent = self._parts.store, self._replicas.groups[parent_id]
         journal = parent.journal
         parent.apply_through(split.index, split.term)
-        if parent.applied_index >= split.index or not can_create_group(store, split.child, journal, split.index):
+        if split.child_exists or parent.applied_index >= split.index:
+            return False
+        if not can_create_group(store, split.child, journal, split.index):
             return False
         # Inherit the parent's rebuild mark. Otherwise a disk that was lost long ago would keep the child's new replica
         # out of quorums at first.

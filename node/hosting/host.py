@@ -22,6 +22,7 @@ from node.hosting.known_catalog import KnownCatalog
 from node.hosting.node_directory import NodeDirectory
 from node.hosting.replica_registry import NodeParts, Replicas
 from node.hosting.routers import Routers
+from node.hosting.surviving_children import CHILD_QUERY_KINDS
 from node.hosting.turn_scheduler import Turns
 from node.indexing.partition_map import CatalogCluster
 from node.leader.admission import NodeWrites
@@ -198,6 +199,9 @@ class NodeHost:
             return
         if kind is Kind.SPLIT_QUERY or kind is Kind.SPLIT_POSITION:
             self.manager.missed_splits.receive(sender, group_id, message)
+            return
+        if kind in CHILD_QUERY_KINDS:
+            self.manager.surviving_children.receive(sender, group_id, message)
             return
         group = self._groups.get(group_id)
         if group is None:

@@ -18,6 +18,7 @@ from node.hosting.replica import Replica
 from node.hosting.replica_registry import NodeParts, Replicas
 from replication.log.child_groups import can_create_group, inherit_mark
 from replication.messages import Kind, Message
+from replication.raft.recovery import INDEXES_SKIPPED, TERMS_SKIPPED
 from replication.raft.replica import RaftReplica
 from runtime.logs import get_logger
 
@@ -64,7 +65,7 @@ class MissedSplits:
         parent, child = self._replicas.get(parent_id), self._replicas.groups.get(child_id)
         if child is not None and child.membership.voters:
             split = None if parent is None else parent.state.lineage.split_of(child_id)
-            index, term = (0, 0) if split is None else (split.index, split.term)
+            index, term = (0, 0) if split is None or split.child_exists else (split.index, split.term)
             response = Message(Kind.SPLIT_POSITION, 0, index=index, log_term=term, parent=parent_id)
             self._parts.host.send(child_id, sender, response, durable=True)
 
@@ -74,7 +75,11 @@ class MissedSplits:
         ancestor.state.write_batch_now()
         self._parts.host.wake(group.group_id)
         if self._ancestor(child_id) is ancestor:
-            if can_create_group(store, child_id, group.journal, group.applied_index + 1):
+            # A recovery can rebuild the ancestor without the split, although the lost disk voted in the child.
+            may_have_lost_split = group.term >= TERMS_SKIPPED and group.applied_index >= max(
+                INDEXES_SKIPPED, position.index
+            )
+            if not may_have_lost_split and can_create_group(store, child_id, group.journal, group.applied_index + 1):
                 inherit_mark(store, child_id, group.journal)
                 ancestor.state.write_batch_now()
             log.info("replica_opened", partition=child_id, missed_split_of=group.group_id)

@@ -13,11 +13,12 @@ from node.hosting.missed_splits import MissedSplits
 from node.hosting.replica import Replica
 from node.hosting.replica_registry import NodeParts, Replicas
 from node.hosting.routers import Routers
+from node.hosting.surviving_children import SurvivingChildren
 from node.hosting.syncs import Syncs
 from node.storage.identity import raise_format
 from replication.batching.appends import SharedAppends
 from replication.raft.replica import RaftReplica
-from wire.levels import SHARED_APPENDS_LEVEL, TRANSFER_CHECK_LEVEL
+from wire.levels import HUNG_DISKS_LEVEL, SHARED_APPENDS_LEVEL, TRANSFER_CHECK_LEVEL
 
 
 class ReplicaManager:
@@ -38,6 +39,7 @@ class ReplicaManager:
         self.on_catalog_changed: Callable[[], None] = lambda: None
         self.births = ChildBirths(parts, replicas, self.open)
         self.missed_splits = MissedSplits(parts, replicas, self.open)
+        self.surviving_children = SurvivingChildren(parts, replicas)
 
     def open(self, group_id: int, first_voters: tuple[str, ...]) -> RaftReplica:
         replica = self._replicas.open(group_id, first_voters)
@@ -50,6 +52,7 @@ class ReplicaManager:
 
     def _enable_features(self, replica: Replica) -> None:
         replica.transfer.can_check = self.level >= TRANSFER_CHECK_LEVEL
+        replica.group.election.may_refuse_temporarily = self.level >= HUNG_DISKS_LEVEL
         if self.level >= SHARED_APPENDS_LEVEL:
             replica.group.share_appends(self._shared_appends.add)
 

@@ -13,6 +13,7 @@ from node.machine.lineage import Lineage
 from topology.placement import splits
 from topology.placement.moves import find
 from wire import catalog_pb2, data_pb2, log_pb2
+from wire.levels import CHILD_QUERY_LEVEL
 
 
 def next_split(
@@ -65,13 +66,24 @@ def unconfirmed_child(host: NodeHost, parent_id: int) -> int:
     for split in parent.state.lineage.record.children:
         group, record = host.replicas.groups.get(split.child), find(catalog, split.child)
         is_confirmed = (
-            set(parent.group.membership.members) != set(split.voters)  # an earlier move confirmed the child
+            split.child_exists  # the child never shared the parent's rows
+            or set(parent.group.membership.members) != set(split.voters)  # an earlier move confirmed the child
             or (group is not None and group.commit_index > split.index)
             or (record is not None and record.generation > 1)  # the child has committed a move
         )
         if not is_confirmed:
             return split.child
     return 0
+
+
+def _child_exists(host: NodeHost, catalog: catalog_pb2.Catalog, parent_id: int, child_id: int) -> bool | None:
+    """Return whether a replica of the child is left from a split that the parent has lost, or None if not yet known."""
+    child, parent = find(catalog, child_id), host.group(parent_id)
+    if child is None or host.level < CHILD_QUERY_LEVEL:
+        return False
+    lost = {node.id for node in catalog.nodes if node.lost}
+    nodes = {*child.replicas, *child.target_replicas, *parent.membership.voters} - lost
+    return host.manager.surviving_children.query(child_id, parent.term, nodes)
 
 
 def start_splits(host: NodeHost, catalog: catalog_pb2.Catalog, now: float) -> None:
@@ -87,5 +99,8 @@ def start_splits(host: NodeHost, catalog: catalog_pb2.Catalog, now: float) -> No
             split = next_split(catalog, partition, replica.state.lineage)
             # In mid-move, two of three voters can be in one zone, and the child would inherit that placement.
             if split is not None and set(replica.group.membership.voters) == set(partition.replicas):
-                replica.leadership.split.start(split, now)
+                child_exists = _child_exists(host, catalog, partition.id, split.child)
+                if child_exists is not None:
+                    split.child_exists = child_exists
+                    replica.leadership.split.start(split, now)
                 host.wake(partition.id)

@@ -45,6 +45,8 @@ class Election:
         self._accepts_transfer = True
         # Set by the host. This replica then refuses transfers, and campaigns only after the others have had their turn.
         self.is_disk_hung = False
+        # Set by the host from level 12 on. An older leader treats a refusal as final until the stream reconnects.
+        self.may_refuse_temporarily = False
         # The voters that have responded to this replica's latest TRANSFER_POLL.
         self._polled: set[str] = set()
         # Before a restart, this replica may have been part of a leader's lease. It therefore starts as if it had just
@@ -153,8 +155,11 @@ class Election:
         """
         if message.term != self._engine.term or leader != self._engine.leader_id:
             return False
-        if self._accepts_transfer and self.may_lead and not (self.is_disk_hung or is_behind):
-            return True
+        if self._accepts_transfer and self.may_lead:
+            if not self.may_refuse_temporarily:
+                return not self.is_disk_hung
+            if not (self.is_disk_hung or is_behind):
+                return True
         self._members.send(leader, Message(Kind.TIMEOUT_NOW_REFUSED, message.term))
         return False
 

@@ -60,8 +60,7 @@ class RaftReplica:
         self._share: ShareAppend | None = None
         self._on_leadership_lost: Callable[[], None] = lambda: None
         self._last_ready_index: Callable[[], int] | None = None
-        # The number of committed entries that the gate held back at the last apply.
-        self.held_entries = 0
+        self._held_at_last_apply = 0
 
     def share_appends(self, share: ShareAppend) -> None:
         """Send single entries through `share` from now on. Every node of the cluster must support shared appends."""
@@ -91,6 +90,11 @@ class RaftReplica:
     @property
     def applied_index(self) -> int:
         return self.engine.applied_index
+
+    @property
+    def held_entries(self) -> int:
+        """The number of committed entries that the gate holds back. A snapshot may have replaced them."""
+        return min(self._held_at_last_apply, self.engine.commit_index - self.engine.applied_index)
 
     @property
     def membership(self) -> Membership:
@@ -279,7 +283,7 @@ class RaftReplica:
         return held
 
     def _apply(self, held: int = 0) -> None:
-        self.held_entries = held
+        self._held_at_last_apply = held
         self.engine.apply_committed(None if self.leader is None else self.leader.entry_applied, held)
 
     def apply_now(self, start: bytes) -> bool:

@@ -77,6 +77,15 @@ def move(cluster):
     cluster.until(lambda: cluster.is_on(*MOVED), "the partition has moved")
 
 
+def repeat_split(cluster):
+    def has_split():
+        leader = cluster.wait_leader()
+        start_splits(leader, cluster.catalog.catalog, cluster.clock.monotonic())
+        return leader.replicas[GROUP].state.lineage.splits > 0
+
+    cluster.until(has_split, "the parent has split again")
+
+
 def test_a_moved_partition_recovers_from_two_lost_tails_and_a_lost_disk(cluster):
     move(cluster)
     restart_with(cluster, cut_disks(cluster, "n1", "n2") | lost_disk("n4"))
@@ -392,7 +401,7 @@ def test_a_child_that_is_split_off_again_on_other_nodes_returns_to_those_in_the_
     move(cluster)
     restart_with(cluster, before)
     cluster.until(lambda: cluster.is_on(*MOVED), "the parent has recovered")
-    start_splits(cluster.wait_leader(), cluster.catalog.catalog, cluster.clock.monotonic())
+    repeat_split(cluster)
     assert read_child(cluster) == b"high"
     cluster.until(lambda: child_leader(cluster).group(CHILD).membership.members == FIRST_NODES, "the child has moved")
 

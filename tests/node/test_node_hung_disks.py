@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from copy import copy
 from dataclasses import replace
 from itertools import count, pairwise
 
@@ -12,6 +13,7 @@ from test_node_disk_reads import FAST_S, KEYS, STREAM, SlowDisks, counting, quer
 from node.background.leaders import CHECK_INTERVAL_S, RETRY_S, LeaderDaemon
 from wire import data_pb2
 from wire.data_pb2 import GET_EVENTUAL, GET_STRONG, OK, OVERLOADED, UNAVAILABLE
+from wire.levels import HUNG_DISKS_LEVEL
 
 pytestmark = pytest.mark.unit
 
@@ -42,14 +44,21 @@ def keep_transferring(process, daemon):
     process.later(CHECK_INTERVAL_S, lambda: keep_transferring(process, daemon))
 
 
+def allow_refusals(cluster):
+    catalog = copy(cluster.catalog)
+    catalog.level = HUNG_DISKS_LEVEL
+    catalog.version += 1
+    cluster.publish(catalog)
+    cluster.run(FAST_S)
+
+
 def with_preferred_leader():
     """Return fast disks, and nodes that transfer partition 1 back to its first leader whenever they can."""
     disks = SlowDisks(read_s=0.001)
     cluster, catalog = disks.cluster, disks.cluster.catalog
     del catalog.partitions[:]
     catalog.partitions.add(id=1, replicas=list(cluster.machines), preferred_leader=disks.leader.node_id)
-    catalog.version += 1
-    cluster.publish(catalog)
+    allow_refusals(cluster)
     for process in map(cluster.process, cluster.machines):
         keep_transferring(process, LeaderDaemon(process.host, process.machine.clock, catalog, lambda _peer: True))
     return disks
@@ -164,6 +173,7 @@ def test_a_follower_whose_disk_hangs_campaigns_if_only_it_has_the_whole_log():
 
 def test_a_transfer_that_one_follower_refuses_goes_to_the_other():
     disks = SlowDisks(read_s=0.001)
+    allow_refusals(disks.cluster)
     _, healthy = with_hung_follower(disks)
     disks.leader.host.start_transfer(1, None)
     disks.cluster.run(FAST_S)
@@ -225,6 +235,7 @@ def test_a_new_leader_applies_the_entries_that_it_held_back_only_after_their_loa
 
 def test_a_follower_with_a_long_backlog_refuses_a_transfer():
     disks, follower = with_backlog(entries=300)
+    allow_refusals(disks.cluster)
     disks.leader.host.start_transfer(1, follower.node_id)
     disks.cluster.run(FAST_S)
     assert follower.host.hung_operation is None

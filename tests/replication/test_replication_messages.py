@@ -152,6 +152,9 @@ def test_kinds_keep_their_numbers() -> None:
         "TRANSFER_OK": 42,
         "SPLIT_QUERY": 43,
         "SPLIT_POSITION": 44,
+        "CHILD_QUERY": 45,
+        "CHILD_FOUND": 46,
+        "CHILD_MISSING": 47,
     }
 
 

@@ -1,0 +1,45 @@
+"""Finds out whether a child partition still exists, for a parent that has lost its Split entry in a recovery.
+
+Invariant: a child counts as lost only if every node that may have a replica of it has denied that, in the current term
+of the parent. A repeated split would otherwise replace the child with older rows (docs/decisions/0042).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from node.hosting.replica_registry import NodeParts, Replicas
+from replication.messages import Kind, Message
+
+CHILD_QUERY_KINDS: Final = frozenset((Kind.CHILD_QUERY, Kind.CHILD_FOUND, Kind.CHILD_MISSING))
+
+
+class SurvivingChildren:
+    def __init__(self, parts: NodeParts, replicas: Replicas) -> None:
+        self._parts = parts
+        self._replicas = replicas
+        # By child and term of the parent: whether each node that has responded has the child.
+        self._responses: dict[tuple[int, int], dict[str, bool]] = {}
+
+    def _has_child(self, child_id: int) -> bool:
+        child = self._replicas.groups.get(child_id)
+        return child is not None and bool(child.membership.voters)
+
+    def query(self, child_id: int, parent_term: int, nodes: Iterable[str]) -> bool | None:
+        """Return whether the child exists here or on one of `nodes`. If that is unknown, ask them and return None."""
+        responses = self._responses.setdefault((child_id, parent_term), {})
+        responses[self._parts.settings.node_id] = self._has_child(child_id)
+        if any(responses.values()):
+            return True
+        awaited = sorted(set(nodes) - responses.keys())
+        for node_id in awaited:
+            self._parts.host.send(child_id, node_id, Message(Kind.CHILD_QUERY, parent_term), durable=False)
+        return None if awaited else False
+
+    def receive(self, sender: str, child_id: int, message: Message) -> None:
+        if message.kind is Kind.CHILD_QUERY:
+            kind = Kind.CHILD_FOUND if self._has_child(child_id) else Kind.CHILD_MISSING
+            self._parts.host.send(child_id, sender, Message(kind, message.term), durable=kind is Kind.CHILD_FOUND)
+        elif (responses := self._responses.get((child_id, message.term))) is not None:
+            responses[sender] = message.kind is Kind.CHILD_FOUND

@@ -1,0 +1,87 @@
+"""A parent that has lost a split in a recovery repeats it, without replacing a child that has survived."""
+
+import pytest
+from moving_support import GROUP, MovingCluster
+from test_node_cut_disks import cut_disks, move, repeat_split, restart_with
+from test_node_splits import CHILD, FIRST_NODES, HIGH, LOW, ask, child_leader, read_child, record_split, start_split
+
+from node.splitting.duties import start_splits
+from replication.messages import Kind, Message
+from wire import data_pb2, replication_pb2
+
+pytestmark = pytest.mark.unit
+
+
+@pytest.fixture
+def cluster():
+    made = MovingCluster()
+    made.hand_to("n1")
+    assert made.write(LOW, "low")
+    assert made.write(HIGH, "high")
+    return made
+
+
+def drop_messages(cluster, is_dropped):
+    """Drop the messages for which `is_dropped(ends, message)` holds, until `cluster.post` is deleted."""
+
+    def post(sender, target, frame):
+        (message,) = replication_pb2.PeerFrame.FromString(frame).messages
+        if not is_dropped({sender, target}, message):
+            MovingCluster.post(cluster, sender, target, frame)
+
+    cluster.post = post
+
+
+def recover_parent_without_split(cluster):
+    """Leave n3 with the only replica of the child. The parent has recovered, and the child's messages are dropped."""
+    before = cut_disks(cluster, "n1", "n2")
+    cluster.isolate("n3")
+    start_split(cluster)
+    child_leader(cluster)
+    record_split(cluster, "n1")
+    assert ask(cluster, child_leader(cluster), CHILD, data_pb2.PUT, HIGH, "newer").status == data_pb2.OK
+    drop_messages(cluster, lambda ends, message: "n3" in ends and message.group != CHILD)
+    cluster.heal("n3")
+    cluster.run(3.0)
+    assert cluster.host("n3").group(CHILD).applied_index == child_leader(cluster).group(CHILD).applied_index
+    assert not cluster.host("n3").replicas[GROUP].state.lineage.splits
+    drop_messages(cluster, lambda _ends, message: message.group == CHILD)
+    restart_with(cluster, before)
+    cluster.until(
+        lambda: all(cluster.host(one).group(GROUP).election.may_lead for one in FIRST_NODES), "all are rebuilt"
+    )
+
+
+@pytest.mark.parametrize("leader", ["n1", "n3"])
+def test_a_repeated_split_keeps_the_child_that_survived_on_a_voter_that_missed_the_split(cluster, leader):
+    recover_parent_without_split(cluster)
+    cluster.hand_to(leader)
+    del cluster.post
+    repeat_split(cluster)
+    assert (cluster.read(LOW), read_child(cluster)) == ("low", b"newer")
+    assert child_leader(cluster).group(CHILD).journal.missing_since_ms
+    move(cluster)
+
+
+def test_a_voter_that_lost_the_child_stays_marked_although_the_recovered_parent_is_rebuilt(cluster):
+    recover_parent_without_split(cluster)
+    cluster.hand_to("n3")
+    cluster.host("n1").message_arrived("n3", CHILD, Message(Kind.SPLIT_POSITION, 0, parent=GROUP))
+    assert cluster.host("n1").group(CHILD).journal.is_rebuilding
+
+
+def test_a_split_is_repeated_only_when_every_replica_of_the_child_is_known_to_have_lost_it(cluster):
+    before = cut_disks(cluster, *FIRST_NODES)
+    start_split(cluster)
+    child_leader(cluster)
+    record_split(cluster, "n1")
+    restart_with(cluster, before)
+    cluster.hand_to("n1")
+    drop_messages(cluster, lambda ends, message: "n3" in ends and message.group == CHILD)
+    for _ in range(5):
+        start_splits(cluster.host("n1"), cluster.catalog.catalog, cluster.clock.monotonic())
+        cluster.run(0.1)
+    assert not cluster.host("n1").replicas[GROUP].state.lineage.splits
+    del cluster.post
+    repeat_split(cluster)
+    assert read_child(cluster) == b"high"

@@ -1,0 +1,46 @@
+"""When a follower refuses a leadership transfer because of its disk."""
+
+from __future__ import annotations
+
+import pytest
+
+from replication.messages import Kind
+from replication.raft.progress import NEARLY_CAUGHT_UP_ENTRIES
+from replication.raft.snapshot import SnapshotSender
+from simulation.lone import SETTINGS, ListMachine, Lone
+
+pytestmark = pytest.mark.unit
+
+TERM = 3
+BACKLOG = NEARLY_CAUGHT_UP_ENTRIES + 10
+
+
+def follower_with_backlog() -> Lone:
+    lone = Lone(2)
+    lone.replica.gate_applies(lambda: 1)
+    lone.append(TERM, 1, 0, [TERM] * BACKLOG)
+    lone.receive(Kind.APPEND, TERM, index=BACKLOG + 1, log_term=TERM, commit_index=BACKLOG + 1)
+    lone.tick()
+    assert lone.replica.held_entries == BACKLOG
+    return lone
+
+
+@pytest.mark.parametrize("is_hung", [False, True])
+def test_a_leader_that_would_never_ask_again_gets_no_temporary_refusal(is_hung: bool) -> None:
+    lone = follower_with_backlog()
+    lone.replica.election.is_disk_hung = is_hung
+    lone.receive(Kind.TIMEOUT_NOW, TERM)
+    assert not lone.take_sent(Kind.TIMEOUT_NOW_REFUSED)
+    assert lone.replica.term == (TERM if is_hung else TERM + 1)
+
+
+def test_a_snapshot_ends_the_backlog() -> None:
+    lone = follower_with_backlog()
+    membership = lone.replica.membership
+    sender = SnapshotSender(ListMachine(), SETTINGS, index=2 * BACKLOG, log_term=TERM, membership=membership, now=0.0)
+    for chunk in sender.next_messages(TERM):
+        lone.replica.receive("n2", chunk)
+    lone.tick()
+    assert lone.replica.applied_index == 2 * BACKLOG
+    lone.receive(Kind.TRANSFER_CHECK, TERM)
+    assert not lone.take_sent(Kind.TIMEOUT_NOW_REFUSED)
