@@ -98,6 +98,10 @@ class Run:
             raise world.violation(left)
         self.cluster.check_for_plaintext(self.cluster.machines)
         workloads.check()
+
+    def run_last_phase(self) -> None:
+        """After `execute`: in some seeds, kill one part for good and reset the cluster. Raises Violation."""
+        workloads = self.workloads
         last = LastPhase(self.cluster, workloads.context, workloads.pause_s)
         if last.is_chosen:
             bound_s = self.knobs.convergence_bound_s + self.knobs.jobs_bound_s + self.knobs.ttl_sweep_interval_ms / 1000
@@ -143,6 +147,8 @@ def run_seed(seed: int, trace: Trace | None = None, *, only: str = "", splits: b
     try:
         with seed_limits(run.knobs), captured_logs(), nonces:
             run.execute()
+            if isinstance(run, Run):
+                run.run_last_phase()
     except Violation as violation:
         return run.report(str(violation))
     finally:
