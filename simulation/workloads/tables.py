@@ -11,6 +11,8 @@ import random
 from dataclasses import dataclass
 from typing import Any
 
+from node.storage import keyspace
+from replication.ports import Family
 from simulation.client import ClientResponse, RequestOutcome
 from simulation.process import newest_catalog
 from simulation.workloads.base import Workload, is_active, key_schema, table_shape
@@ -228,8 +230,12 @@ class Tables(Workload):
         existing = {table.table_id for table in catalog.tables}
         existing.update(index.index_id for table in catalog.tables for index in table.indexes)
         for process in self.context.processes():
+            # Trying every id would take minutes, because a recovery of the catalog skips a million of them.
+            rows = process.machine.store.scan(Family.DATA, b"", b"\xff")
+            stored = keyspace.table_ids_of([key[keyspace.PREFIX_BYTES :] for key, _ in rows])
+            gone = sorted(table_id for table_id in stored - existing if 0 < table_id < catalog.next_table_id)
             for state in process.data_states().values():
-                for table_id in sorted(set(range(1, catalog.next_table_id)) - existing):
+                for table_id in gone:
                     left = list(state.rows_after(table_id, b""))
                     if left:
                         raise self.violation(f"{process.node_id} holds rows of table {table_id}, which is gone: {left}")
