@@ -25,6 +25,8 @@ log = get_logger()
 
 # A link whose round trip takes longer than this counts as cut.
 PROBE_S: Final = 0.5
+# How many neighbors one check tries, at the same time. The next check continues with the others.
+RELAYS_PROBED_MAX: Final = 4
 # The pause between two checks of one link.
 RECHECK_S: Final = 0.5
 # The exceptions with which the network or a node can end a relayed stream.
@@ -117,9 +119,11 @@ class Detours:
         current = self.via.get(target, "")
         others = [node_id for node_id in self._neighbors() if node_id not in (target, current, *self.via)]
         attempt = self._attempts[target] = self._attempts.get(target, -1) + 1
-        for via in (current, others[attempt % len(others)] if others else ""):
-            if via and await self._probe(target, via):
-                return "" if await self._probe(target, target) else via
+        first = attempt * RELAYS_PROBED_MAX % max(1, len(others))
+        for relays in ([current] if current else [], (others[first:] + others[:first])[:RELAYS_PROBED_MAX]):
+            reached = await asyncio.gather(*(self._probe(target, via) for via in relays))
+            if any(reached):
+                return "" if await self._probe(target, target) else relays[reached.index(True)]
         return None
 
     async def _probe(self, target: str, first_hop: str) -> bool:

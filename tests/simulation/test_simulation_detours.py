@@ -116,6 +116,19 @@ def test_a_router_finds_another_detour_when_the_relaying_node_dies(start):
     assert detours_of(cluster, "r2")[leader] != relay
 
 
+@pytest.mark.parametrize("relay", ["n1", "n2"])
+def test_a_router_finds_the_only_node_that_reaches_a_leader_within_one_request(start, relay):
+    cluster = start(machines=5)
+    assert cluster.placement[1] == ("n4", "n5", "n3")
+    cluster.pipes.cut("r2", "n3", math.inf)
+    for node_id in {"n1", "n2", "n4", "n5"} - {relay}:
+        cluster.pipes.cut(node_id, "n3", math.inf)
+    began_s = cluster.world.now
+    cluster.request("PutItem", TableName="Notes", Item=key_in(cluster, 1))
+    assert detours_of(cluster, "r2") == {"n3": relay}
+    assert cluster.world.now - began_s < 2.0
+
+
 def test_a_detour_ends_when_its_target_dies(start):
     cluster = start()
     cluster.pipes.cut("r2", "n1", math.inf)

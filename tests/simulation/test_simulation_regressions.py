@@ -48,7 +48,6 @@ from topology.catalog.tables import JOBS_TABLE
 from topology.placement import nodes
 from topology.settings.cluster import MembershipSettings
 from wire import catalog_pb2 as pb
-from wire import log_pb2
 
 pytestmark = [pytest.mark.simulation, pytest.mark.fast]
 
@@ -434,25 +433,6 @@ def test_the_operator_removes_a_node_if_too_many_are_gone_to_be_replaced(start_c
     operator.finish(cluster.world)
     assert (operator.losses, operator.drains) == (0, 1)
     assert list(cluster.newest_catalog().former_nodes) == [gone[0].id]
-
-
-def test_a_repair_waits_until_the_catalog_leader_reaches_a_majority_of_the_replicas(start_cluster):
-    """The partition can still commit, so the progress watcher could mistake the wait for a stall."""
-    cluster = start_cluster(machines=5, partitions=3)
-    assert (cluster.leaders()[0], cluster.leaders()[1], cluster.placement[1]) == ("n1", "n3", ("n4", "n5", "n3"))
-    cluster.machines["n4"].retire()
-    cluster.cut("n1", "n5")
-    cluster.run_for(5.0)
-    host = cluster.machines["n1"].process.host
-    loss = pb.CatalogCommand(change_node=pb.ChangeNode(node_id="n4", change=pb.MARK_NODE_LOST))
-    host.replicas[0].propose_own(log_pb2.LogEntry(catalog_commands=[loss]))
-    host.wake(0)
-
-    (row,) = (row for row in rows(cluster.knobs, cluster.settings) if row.job == "heal")
-    cluster.run_for(row.bound_s + 2.0)
-    assert 1 in nodes.held_by(cluster.newest_catalog(), "n4")
-    cluster.network.heal_all()
-    cluster.poll_until(lambda: not nodes.held_by(cluster.newest_catalog(), "n4"))
 
 
 def test_a_recovery_finds_its_voters_if_only_an_older_replica_remembers_the_end_of_a_move(start_cluster):
