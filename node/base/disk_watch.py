@@ -43,7 +43,7 @@ class DiskWatch:
         self._polled_at = now
         return now - self._suspended_s
 
-    def _timeout_at(self, now: float) -> float:
+    def timeout_at(self, now: float) -> float:
         return self._slow_timeout_s if now < self._slow_until else self._timeout_s
 
     def started(self, now: float) -> int:
@@ -56,14 +56,14 @@ class DiskWatch:
         """Stop timing an operation, and return its duration in seconds."""
         took_s = self._without_suspensions(now) - self.running.pop(number)
         if self._timeout_s / 2 < took_s <= SLOW_TIMEOUTS_MAX * self._timeout_s:
-            self._slow_timeout_s = max(2 * took_s, self._timeout_at(now))
+            self._slow_timeout_s = max(2 * took_s, self.timeout_at(now))
             self._slow_until = now + SLOW_FOR_S
         return took_s
 
     def poll(self, now: float) -> float:
         """Update `is_hung`. Return how long the oldest operation has been running, or 0 if there is none."""
         waited_s = self._without_suspensions(now) - next(iter(self.running.values())) if self.running else 0.0
-        was_hung, self.is_hung = self.is_hung, waited_s > self._timeout_at(now)
+        was_hung, self.is_hung = self.is_hung, waited_s > self.timeout_at(now)
         if self.is_hung and not was_hung:
             log.error(f"{self._kind}_overdue", waited_s=round(waited_s, 1))
         return waited_s

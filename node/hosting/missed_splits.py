@@ -39,9 +39,9 @@ class MissedSplits:
         self._waiting: dict[int, tuple[int, float]] = {}
 
     def _ancestor(self, child_id: int) -> Replica | None:
-        """Return the awaited ancestor, unless it leads or is marked: a cut replica may have the child's last rows."""
+        """Return the awaited ancestor, unless it leads, or is cut and so may have the child's last rows."""
         replica = self._replicas.awaited_ancestor(child_id)
-        return None if replica is None or replica.group.is_leader or replica.group.journal.is_rebuilding else replica
+        return None if replica is None or replica.group.is_leader or replica.group.journal.has_lost_tail else replica
 
     def message_dropped(self, sender: str, child_id: int, kind: Kind) -> None:
         """Query the sender of a message for a group that has no replica here, if a stuck ancestor is the reason."""

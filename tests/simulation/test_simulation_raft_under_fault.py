@@ -307,13 +307,22 @@ def test_a_disk_lost_before_the_split_does_not_keep_a_voter_out_of_the_child(sta
     assert_child_serves(cluster)
 
 
-def test_a_voter_whose_parent_is_being_rebuilt_waits_for_the_split(start: StartCluster) -> None:
+def test_a_voter_that_lost_its_disk_opens_the_child_with_a_rebuild_mark(start: StartCluster) -> None:
     cluster = miss_split(start)
     make_child_need_n5(cluster)
     cluster.machines["n5"].lose_disk(restart_after_s=0.1)
     cluster.run_for(4.0)
-    assert group_on(cluster, "n5", PARENT).journal.is_rebuilding
-    assert CHILD not in cluster.machines["n5"].process.host.replicas
+    assert group_on(cluster, "n5", CHILD).journal.is_rebuilding
+
+
+def test_a_voter_whose_parent_is_cut_waits_for_the_split(start: StartCluster) -> None:
+    cluster = miss_split(start)
+    make_child_need_n5(cluster)
+    machine = cluster.machines["n5"]
+    machine.continue_with(machine.cut_store(cluster.world.now), restart_after_s=0.1, is_replaced=False)
+    cluster.run_for(4.0)
+    assert group_on(cluster, "n5", PARENT).journal.has_lost_tail
+    assert CHILD not in machine.process.host.replicas
 
 
 # ---------------------------------------------------------------------------------------------- the check itself
