@@ -78,9 +78,10 @@ def unconfirmed_child(host: NodeHost, parent_id: int) -> int:
 
 def _child_exists(host: NodeHost, catalog: catalog_pb2.Catalog, parent_id: int, child_id: int) -> bool | None:
     """Return whether a replica of the child is left from a split that the parent has lost, or None if not yet known."""
-    child, parent = find(catalog, child_id), host.group(parent_id)
+    child = find(catalog, child_id)
     if child is None or host.level < CHILD_QUERY_LEVEL:
         return False
+    parent = host.group(parent_id)
     lost = {node.id for node in catalog.nodes if node.lost}
     nodes = {*child.replicas, *child.target_replicas, *parent.membership.voters} - lost
     return host.manager.surviving_children.query(child_id, parent.term, nodes)

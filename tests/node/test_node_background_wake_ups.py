@@ -43,7 +43,7 @@ def test_a_follower_wakes_only_if_its_report_may_be_needed(change: pb.Catalog, l
     cluster = QuietCluster()
     leaders = {cluster.leader(group).node_id for group in GROUPS}
     process = next(cluster.process(node_id) for node_id in cluster.machines if node_id not in leaders)
-    daemon = Counting(process.host, process.machine.clock, SimpleNamespace(secret_of=None))
+    daemon = Counting(process.host, process.machine.clock, SimpleNamespace(secret_of=None), detours=None)
 
     def publish(version: int, addition: pb.Catalog) -> None:
         catalog = simulated_catalog()
