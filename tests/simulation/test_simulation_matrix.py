@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 
 import pytest
@@ -63,6 +64,14 @@ def test_every_cell_has_several_victims_with_different_starts() -> None:
     )
     assert min(starts.values()) > 1 or {activity for activity, _ in starts if starts[activity, _] == 1} == {"repair"}
     assert len(starts) == len(ACTIVITIES) * len(FAULTS)
+
+
+def test_every_excuse_of_the_checks_has_a_row_in_the_known_limits() -> None:
+    sources = " ".join(path.read_text() for path in (PAGE.parents[2] / "simulation").rglob("*.py"))
+    named = set(re.findall(r'known\s+limit\s+"([^"]+)"', sources, re.IGNORECASE))
+    listed = set(re.findall(r"^\| ([^|]+) \|", PAGE.read_text().partition("## Known limits")[2], re.MULTILINE))
+    assert FOUR_VOTERS in named
+    assert named <= listed
 
 
 def test_table_shows_the_worst_run_and_never_shows_a_failure_as_a_pass() -> None:
