@@ -18,6 +18,7 @@ from router.routing.state import RoutingState
 from simulation import knobs, run
 from simulation.disks import cache_misses
 from simulation.knobs import Fault, Knobs, Load, draw_knobs
+from simulation.liveness import last_phase
 from simulation.run import run_seed
 from wire import data_pb2
 
@@ -48,7 +49,8 @@ def lose_answers(patch: Patch) -> None:
     def result(self: Any, node_id: str, result: data_pb2.Result, now_s: float) -> None:
         outstanding = self._outstanding.get(node_id, {})
         pending = outstanding.get(result.id)
-        lot = crc32(pending.request_id) if pending is not None else 0
+        # The probes of a healed majority have a time limit, which assumes that faults have ended.
+        lot = crc32(pending.request_id) if pending is not None and b"probe" not in pending.key else 1
         if pending is None or lot % 3 or pending.in_doubt or not (pending.is_remembered and pending.term):
             original(self, node_id, result, now_s)
             return
@@ -83,6 +85,7 @@ class Defect:
         patch.setattr(knobs, "_SPLITS_PROBABILITY", 0.0)
         patch.setattr(knobs, "_EXTRA_LOADS_PROBABILITY", 0.0)
         patch.setattr(cache_misses, "_HANG_PROBABILITY", 0.0)
+        patch.setattr(last_phase, "_PROBABILITY", 0.0)
         patch.setattr(knobs, "_VECTOR_REMAINDERS", ())
         patch.setattr(knobs, "_ENCRYPTED_REMAINDERS", ())
         patch.setattr(run, "draw_knobs", lambda randomness: self._shaped(draw_knobs(randomness)))

@@ -111,7 +111,7 @@ DEFECTS = [
     Defect(
         defect=forget_to_tell,
         faults=_LEADERS,
-        found_as="in flight when there are none|waits for|not linearizable|has not answered",
+        found_as="in flight when there are none|waits for|not linearizable|has not answered|could not write and read",
     ),
     Defect(defect=feed_out_of_order, loads=_INDEXES, found_as="differs from the items"),
     Defect(

@@ -112,7 +112,7 @@ def steady(defect: Callable[[Patch], None], found_as: str, only: str = "") -> De
         patch.setattr(limits, "COUNT_INTERVAL_MS_MIN", 0)
         patch.setattr(limits, "COUNT_REST_FACTOR", 0)
 
-    calm = {"fault_interval_s": 1e9, "faults_end_s": 4.0, "request_rate": 30.0, "client_timeout_s": 10.0}
+    calm = {"faults": (), "faults_end_s": 4.0, "request_rate": 30.0, "client_timeout_s": 10.0}
     return Defect(defect=defect, found_as=found_as, amid=amid, more=calm | {"splits": 4, "split_report_delay_s": 1.0})
 
 
