@@ -233,6 +233,8 @@ class Pipes:
         self._connections: dict[_Connection, None] = {}
         self._cuts: dict[tuple[str, str], int] = {}
         self._slow: dict[tuple[str, str], tuple[float, float]] = {}
+        # The number of calls to `heal_all`. It keeps the timer of an earlier cut from ending a later cut.
+        self._healings = 0
         network.on_healed = self._release
 
     # ------------------------------------------------------------------ processes
@@ -383,7 +385,8 @@ class Pipes:
         """Block traffic in one direction for `seconds`. Streams break if the cut outlasts their keepalive."""
         pair = (source, target)
         self._cuts[pair] = self._cuts.get(pair, 0) + 1
-        self._world.at(seconds, lambda: self._heal(pair))
+        healings = self._healings
+        self._world.at(seconds, lambda: self._heal(pair) if healings == self._healings else None)
         self._world.at(self._randomness.uniform(*NOTICED_LATE_S), lambda: self._keepalive_missed(pair))
 
     def _keepalive_missed(self, pair: tuple[str, str]) -> None:
@@ -414,6 +417,7 @@ class Pipes:
         self._slow[source, target] = (self._world.now + seconds, extra_s)
 
     def heal_all(self) -> None:
+        self._healings += 1
         self._slow.clear()
         for pair in [pair for pair, count in self._cuts.items() if count]:
             self._cuts[pair] = 1

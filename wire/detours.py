@@ -121,21 +121,32 @@ class Detours:
         attempt = self._attempts[target] = self._attempts.get(target, -1) + 1
         first = attempt * RELAYS_PROBED_MAX % max(1, len(others))
         for relays in ([current] if current else [], (others[first:] + others[:first])[:RELAYS_PROBED_MAX]):
-            reached = await asyncio.gather(*(self._probe(target, via) for via in relays))
-            if any(reached):
-                return "" if await self._probe(target, target) else relays[reached.index(True)]
+            if via := await self._first_to_reach(target, relays):
+                return "" if await self._probe(target, target) else via
         return None
 
-    async def _probe(self, target: str, first_hop: str) -> bool:
+    async def _first_to_reach(self, target: str, relays: list[str]) -> str | None:
+        probes = [asyncio.ensure_future(self._probe(target, via)) for via in relays]
+        try:
+            for probe in asyncio.as_completed(probes):
+                if via := await probe:
+                    return via
+            return None
+        finally:
+            for probe in probes:
+                probe.cancel()
+
+    async def _probe(self, target: str, first_hop: str) -> str | None:
+        """Return `first_hop` if `target` responds through it in time."""
         with suppress(*BROKEN):
             call = self.dial(first_hop)
             try:
                 async with asyncio.timeout(PROBE_S):
                     await call.write(RelayFrame(hello=self.hello_to(target, "")))
-                    return isinstance(await call.read(), RelayFrame)
+                    return first_hop if isinstance(await call.read(), RelayFrame) else None
             finally:
                 call.cancel()
-        return False
+        return None
 
     def hello_to(self, target: str, method: str) -> RelayHello:
         return RelayHello(sender=self._hello.sender, cluster_id=self._hello.cluster_id, target=target, method=method)

@@ -22,5 +22,9 @@ class Probe(Workload):
     async def _probe_key(self, number: int) -> None:
         routers = [router_id for router_id in ROUTERS if not self.clients.routers[router_id].is_kept_down]
         router_id, key = routers[number % len(routers)], {"k": {"S": f"probe{number}"}}
-        await self.send_until_ok(router_id, "PutItem", {"TableName": _TABLE, "Item": key})
-        await self.send_until_ok(router_id, "GetItem", {"TableName": _TABLE, "Key": key, "ConsistentRead": True})
+        # A seed's own clients may give up sooner than the router does, which would measure them and not the cluster.
+        timeout_s = self.context.knobs.operation_ms / 1000 + 1.0
+        for action, members in (("PutItem", {"Item": key}), ("GetItem", {"Key": key, "ConsistentRead": True})):
+            request = {"TableName": _TABLE, **members}
+            while not (await self.clients.send(router_id, action, request, timeout_s, may_use_sdk=False)).is_ok:
+                await self.pause()

@@ -126,7 +126,7 @@ def test_a_router_finds_the_only_node_that_reaches_a_leader_within_one_request(s
     began_s = cluster.world.now
     cluster.request("PutItem", TableName="Notes", Item=key_in(cluster, 1))
     assert detours_of(cluster, "r2") == {"n3": relay}
-    assert cluster.world.now - began_s < 2.0
+    assert cluster.world.now - began_s < 1.2
 
 
 def test_a_detour_ends_when_its_target_dies(start):

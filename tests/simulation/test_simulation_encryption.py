@@ -78,7 +78,7 @@ def purging_never_ends(patch: Patch) -> None:
         (partition_keys_stay_in_place, Encryption.KEY, "writes a partition key"),
         (old_logs_are_not_rewritten, Encryption.KEY_LATER, "still has plaintext"),
         (nonces_start_at_zero, Encryption.ALL, "is used twice"),
-        (purging_never_ends, Encryption.ALL_LATER, "the change of table 1 has made no progress"),
+        (purging_never_ends, Encryption.ALL_LATER, "the purge of table 1 has made no progress"),
     ],
 )
 def test_a_defect_is_found(monkeypatch: Patch, defect: Callable[[Patch], None], way: Encryption, found_as: str) -> None:
