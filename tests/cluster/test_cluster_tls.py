@@ -50,6 +50,8 @@ ALLOWED = {
     "Peer": {"node"},
     "Control": {"node"},
     "Data": {"router"},
+    "Relay/Router": {"router"},
+    "Relay/Node": {"node"},
     "Regions": {"router"},
     "Faults": {"router", "operator"},
     "Admin": {"router", "operator"},

@@ -43,12 +43,13 @@ def test_a_seed_gives_the_same_run_in_another_process(eventual: Report) -> None:
 
 def test_a_region_that_is_given_up_on_old_verdicts_is_found_to_lose_writes(monkeypatch: pytest.MonkeyPatch) -> None:
     """The defect: it is enough that each replica has missed the removed one at some time."""
-    # This seed reaches the defect only with the timing that it has without cache misses.
-    monkeypatch.setattr(knobs, "cache_misses_of", lambda _seed: None)
-    control = run_seed(10, only="regions", splits=False)
+    # Without a fault phase, this seed only adds two replicas, and removes one while the links heal.
+    monkeypatch.setattr(run, "FAULTS_S", 0.0)
+    monkeypatch.setattr(knobs, "_EXTRA_LOADS_PROBABILITY", 0.0)
+    control = run_seed(7, only="regions", splits=False)
     assert (control.violation, control.of_kind["removed_healing"]) == ("", 1)
     monkeypatch.setattr(Membership, "_are_leavers_unreached", lambda _self, _group: True)
-    assert "superseded by" in run_seed(10, only="regions", splits=False).violation
+    assert "superseded by" in run_seed(7, only="regions", splits=False).violation
 
 
 def test_versions_that_are_forgotten_after_a_timeout_are_found_to_lose_writes(
