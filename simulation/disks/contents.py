@@ -28,16 +28,17 @@ class DiskContents:
         """Open `copy`, a copy of the machine's disk that no process uses."""
         keys = StoreKeys(MemorySecretFile(machine.keys_file.text), RootKey(machine.root_key_file))
         self.store = EncryptedStore(copy, keys)
+        self.logs = {group_id: self._open(group_id) for group_id in sorted(stored_groups(copy))}
+
+    def _open(self, group_id: int) -> GroupJournal:
         host: Any = _NoHost()
-        self.logs = {
-            group_id: GroupJournal(self.store, host, group_id, (), lambda _: None)
-            for group_id in sorted(stored_groups(copy))
-        }
+        return GroupJournal(self.store, host, group_id, (), lambda _: None)
 
     def condition(self, group_id: int) -> LogCondition:
         if read_mark(self.store, group_id) is None:
             return LogCondition.INTACT
         # A node that has rejoined a group counts as having a log only once it reaches the end of its deleted one.
-        has_log = group_id not in self.logs or self.logs[group_id].covers_previous_replica
-        is_cut = has_log and has_lost_tail_mark(self.store, group_id)
+        # That also holds if the disk has forgotten the new replica altogether.
+        log = self.logs[group_id] if group_id in self.logs else self._open(group_id)
+        is_cut = log.covers_previous_replica and has_lost_tail_mark(self.store, group_id)
         return LogCondition.TAIL_LOST if is_cut else LogCondition.DISK_LOST

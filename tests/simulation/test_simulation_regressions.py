@@ -465,12 +465,15 @@ def test_a_child_waits_for_the_catalog_only_if_a_voter_has_an_ancestor_instead(g
     assert has_voter_before_split(disks, 3, parents={2: 1, 3: 2}) == waits
 
 
-@pytest.mark.parametrize(("end", "condition"), [(25, LogCondition.DISK_LOST), (26, LogCondition.TAIL_LOST)])
+@pytest.mark.parametrize(
+    ("end", "condition"), [(None, LogCondition.DISK_LOST), (25, LogCondition.DISK_LOST), (26, LogCondition.TAIL_LOST)]
+)
 def test_a_cut_log_counts_only_if_it_reaches_the_end_of_the_nodes_deleted_replica(end, condition) -> None:
     store = MemoryStore()
     retire(store, 1, floor=(1, 26))
-    put_membership(store, 1, first_membership(("n1", "n2", "n3")))
-    put_base(store, 1, end, 1)
+    if end is not None:
+        put_membership(store, 1, first_membership(("n1", "n2", "n3")))
+        put_base(store, 1, end, 1)
     mark_lost_tail(store, [1], [1], nonce=7)
     store.write_batch()
     machine = SimpleNamespace(keys_file=MemorySecretFile(), root_key_file=MemorySecretFile())
