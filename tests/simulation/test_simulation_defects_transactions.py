@@ -34,7 +34,7 @@ DEFECTS = [
         faults=_TORN,
         more=_SLOW,
         found_as=_NO_ORDER,
-        first_seed=2,
+        first_seed=26,
     ),
     Defect(defect=broken.write_what_is_locked, loads=_BOTH, more=_SLOW, found_as=f"{_NO_ORDER}|{_HALF}"),
     Defect(defect=broken.guess_that_nobody_committed, loads=_BOTH, faults=_TORN, found_as=_HALF, first_seed=8),
