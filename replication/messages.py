@@ -103,6 +103,7 @@ FLAG_FIELDS: Final = {
     Kind.SNAPSHOT_CHUNK: "is_last_chunk",
     Kind.SNAPSHOT_ACK: "is_accepted",
     Kind.LOG_SURVEY_RESPONSE: "is_voter",
+    Kind.TRANSFER_CHECK: "is_optional",
 }
 SEQUENCE_FIELDS: Final = {
     Kind.APPEND_OK: "serves_reads",
@@ -158,6 +159,7 @@ class Message:
         nonce: int = 0,
         check_round: int = 0,
         parent: int = 0,
+        is_optional: bool = False,
     ) -> None:
         self.kind = kind
         self.term = term
@@ -197,6 +199,8 @@ class Message:
         self.nonce = nonce
         self.check_round = check_round
         self.parent = parent
+        # The leader could also stay in office, so a target with a slow disk does not respond.
+        self.is_optional = is_optional
 
     def __repr__(self) -> str:
         names = [fields[self.kind] for fields in (SEQUENCE_FIELDS, FLAG_FIELDS) if self.kind in fields]

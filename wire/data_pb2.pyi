@@ -745,7 +745,7 @@ class ReplicaStatus(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., role: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., last_index: _Optional[int] = ..., first_index: _Optional[int] = ..., match_index: _Optional[_Mapping[str, int]] = ..., index_backlog_records: _Optional[int] = ..., index_lag_ms: _Optional[int] = ..., voters: _Optional[_Iterable[str]] = ..., learners: _Optional[_Iterable[str]] = ..., target_replicas: _Optional[_Iterable[str]] = ..., missing_since_ms: _Optional[int] = ..., history_bytes: _Optional[int] = ..., history_bytes_max: _Optional[int] = ..., stream_bytes: _Optional[_Mapping[str, int]] = ..., stream_read_ago_ms: _Optional[_Mapping[str, int]] = ..., copies: _Optional[_Iterable[_Union[CopyProgress, _Mapping]]] = ..., written_index: _Optional[int] = ..., size_bytes: _Optional[int] = ..., operations_per_s: _Optional[float] = ..., cpu_percent: _Optional[float] = ...) -> None: ...
 
 class NodeStatus(_message.Message):
-    __slots__ = ("node_id", "az", "cluster_id", "catalog_version", "replicas", "connected_peers", "uptime_s", "pid", "connected_routers", "fault_injection", "faults", "damage", "disk_full", "cluster_level", "program_level", "compiled", "layout", "settings_json", "founders_met", "encryption", "routers", "throttling", "waiting_for_space", "first_directories", "detours", "hung_disk_operation")
+    __slots__ = ("node_id", "az", "cluster_id", "catalog_version", "replicas", "connected_peers", "uptime_s", "pid", "connected_routers", "fault_injection", "faults", "damage", "disk_full", "cluster_level", "program_level", "compiled", "layout", "settings_json", "founders_met", "encryption", "routers", "throttling", "waiting_for_space", "first_directories", "detours", "hung_disk_operation", "has_slow_disk")
     class WaitingForSpaceEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -793,6 +793,7 @@ class NodeStatus(_message.Message):
     FIRST_DIRECTORIES_FIELD_NUMBER: _ClassVar[int]
     DETOURS_FIELD_NUMBER: _ClassVar[int]
     HUNG_DISK_OPERATION_FIELD_NUMBER: _ClassVar[int]
+    HAS_SLOW_DISK_FIELD_NUMBER: _ClassVar[int]
     node_id: str
     az: str
     cluster_id: str
@@ -819,7 +820,8 @@ class NodeStatus(_message.Message):
     first_directories: _containers.ScalarMap[str, int]
     detours: _containers.ScalarMap[str, str]
     hung_disk_operation: str
-    def __init__(self, node_id: _Optional[str] = ..., az: _Optional[str] = ..., cluster_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[ReplicaStatus, _Mapping]]] = ..., connected_peers: _Optional[_Iterable[str]] = ..., uptime_s: _Optional[float] = ..., pid: _Optional[int] = ..., connected_routers: _Optional[int] = ..., fault_injection: bool = ..., faults: _Optional[_Iterable[str]] = ..., damage: _Optional[str] = ..., disk_full: bool = ..., cluster_level: _Optional[int] = ..., program_level: _Optional[int] = ..., compiled: bool = ..., layout: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ..., settings_json: _Optional[bytes] = ..., founders_met: _Optional[_Iterable[str]] = ..., encryption: _Optional[_Union[NodeEncryption, _Mapping]] = ..., routers: _Optional[_Iterable[_Union[RouterVersion, _Mapping]]] = ..., throttling: _Optional[_Iterable[_Union[_catalog_pb2.Throttling, _Mapping]]] = ..., waiting_for_space: _Optional[_Mapping[str, str]] = ..., first_directories: _Optional[_Mapping[str, int]] = ..., detours: _Optional[_Mapping[str, str]] = ..., hung_disk_operation: _Optional[str] = ...) -> None: ...
+    has_slow_disk: bool
+    def __init__(self, node_id: _Optional[str] = ..., az: _Optional[str] = ..., cluster_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[ReplicaStatus, _Mapping]]] = ..., connected_peers: _Optional[_Iterable[str]] = ..., uptime_s: _Optional[float] = ..., pid: _Optional[int] = ..., connected_routers: _Optional[int] = ..., fault_injection: bool = ..., faults: _Optional[_Iterable[str]] = ..., damage: _Optional[str] = ..., disk_full: bool = ..., cluster_level: _Optional[int] = ..., program_level: _Optional[int] = ..., compiled: bool = ..., layout: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ..., settings_json: _Optional[bytes] = ..., founders_met: _Optional[_Iterable[str]] = ..., encryption: _Optional[_Union[NodeEncryption, _Mapping]] = ..., routers: _Optional[_Iterable[_Union[RouterVersion, _Mapping]]] = ..., throttling: _Optional[_Iterable[_Union[_catalog_pb2.Throttling, _Mapping]]] = ..., waiting_for_space: _Optional[_Mapping[str, str]] = ..., first_directories: _Optional[_Mapping[str, int]] = ..., detours: _Optional[_Mapping[str, str]] = ..., hung_disk_operation: _Optional[str] = ..., has_slow_disk: bool = ...) -> None: ...
 
 class NodeEncryption(_message.Message):
     __slots__ = ("root_key_id", "is_rewriting", "problem")

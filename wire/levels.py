@@ -79,7 +79,7 @@ DISK_WAITS_LEVEL = 11
 RELAY_LEVEL = 12
 # A table lists the ids of its last changes, so that routers can retry a change whose outcome is unknown.
 CHANGE_IDS_LEVEL = 12
-# The status of a node reports that its disk hangs.
+# The status of a node reports that its disk hangs or is slow.
 HUNG_DISKS_LEVEL = 12
 # A leader checks that the target of a leadership transfer could win (TRANSFER_CHECK to TRANSFER_OK).
 TRANSFER_CHECK_LEVEL = 12

@@ -223,6 +223,8 @@ class NodeHost:
             self.metrics.snapshot_bytes.inc(len(message.chunk))
         elif kind is Kind.HEARTBEAT and group.follower.has_dropped_chunk and self._admit_snapshot():
             group.follower.restart_snapshot(sender)
+        elif message.is_optional and self.has_slow_disk and self.hung_operation is None:
+            return  # a refusal would also rule this node out for necessary transfers
         group.receive(sender, message)
         if group.wants_tick_after(kind):
             self._turns.dirty.add(group_id)
@@ -311,16 +313,29 @@ class NodeHost:
             self.quiescence.begin(now)
 
     def _check_disk(self, now: float) -> None:
-        """While the disk hangs, give up all leaderships. Heartbeats continue, so no follower would notice by itself."""
-        can_sync, can_read = not self._turns.syncs.check_hung(now), not self.disk_reads.check_hung(now)
-        if can_sync and can_read and self.hung_operation is None:
+        """Give up all leaderships while a disk operation is overdue. Heartbeats continue, so no follower notices."""
+        syncs, reads = self._turns.syncs, self.disk_reads
+        was_overdue = syncs.watch.is_overdue or reads.watch.is_overdue
+        # Waiting for a slow disk makes sense only until other nodes have taken over.
+        is_patient = not was_overdue or bool(self.led_groups())
+        is_sync_hung = syncs.check_hung(now, is_patient=is_patient)
+        is_read_hung = reads.check_hung(now, is_patient=is_patient)
+        overdue = "sync" if syncs.watch.is_overdue else "read" if reads.watch.is_overdue else None
+        if not (overdue or was_overdue):
             return
-        self.hung_operation = "sync" if not can_sync else "read" if not can_read else None
+        self.hung_operation = "sync" if is_sync_hung else "read" if is_read_hung else None
+        is_hung = self.hung_operation is not None
         for group_id, replica in self.replicas.items():
-            replica.group.election.is_disk_hung = self.hung_operation is not None
-            if self.hung_operation is not None and replica.transfer.try_hand_over(now, can_commit=can_sync):
-                log.info("leadership_hand_over", partition=group_id, hung_operation=self.hung_operation)
+            replica.group.election.is_disk_hung = is_hung
+            if overdue and replica.transfer.try_hand_over(now, can_commit=overdue != "sync", is_optional=not is_hung):
+                log.info("leadership_hand_over", partition=group_id, hung_operation=overdue)
                 self._turns.wake(group_id)
+
+    @property
+    def has_slow_disk(self) -> bool:
+        """Whether this node declines optional leadership transfers, because it would soon pass the leadership on."""
+        now = self._monotonic()
+        return self._turns.syncs.watch.is_slow(now) or self.disk_reads.watch.is_slow(now)
 
     # ------------------------------------------------------------------ the catalog
     @property
@@ -363,8 +378,8 @@ class NodeHost:
         ended(result)
 
     # ------------------------------------------------------------------ administration
-    def start_transfer(self, group_id: int, target: str | None) -> None:
-        self.replicas[group_id].transfer.start(self._monotonic(), target)
+    def start_transfer(self, group_id: int, target: str | None, *, is_optional: bool = False) -> None:
+        self.replicas[group_id].transfer.start(self._monotonic(), target, is_optional=is_optional)
         self._turns.wake(group_id)
 
     def hurry(self) -> None:

@@ -51,8 +51,11 @@ class Transfer:
     def is_in_progress(self) -> bool:
         return self.paused_until > 0.0 or self._checking_until > 0.0
 
-    def start(self, now: float, target: str | None, *, can_commit: bool = True) -> None:
-        """Start a transfer to `target`, or if that is None, to any replica that has the whole log."""
+    def start(self, now: float, target: str | None, *, can_commit: bool = True, is_optional: bool = False) -> None:
+        """Start a transfer to `target`, or if that is None, to any replica that has the whole log.
+
+        A node with a slow disk declines the transfer if it `is_optional`.
+        """
         leader = self._group.leader
         if leader is None or self.paused_until:
             return
@@ -61,23 +64,25 @@ class Transfer:
         self._target, self._is_invited, self._checking_until = target, False, now + TRANSFER_CHECK_S
         self._can_commit = can_commit
         if self.can_check:
-            leader.check_transfer(target)
+            leader.check_transfer(target, is_optional=is_optional)
         else:
             leader.electable.update(self._group.members.other_voters)
         self.pause_if_electable(now)
 
-    def try_hand_over(self, now: float, *, can_commit: bool) -> bool:
-        """Start a transfer because the disk hangs, if a follower could take over. Return whether one was started.
+    def try_hand_over(self, now: float, *, can_commit: bool, is_optional: bool) -> bool:
+        """Start a transfer because of the disk, if a follower could take over. Return whether one was started.
 
         A leader that cannot commit does not wait for its entries in flight. Its successor commits them.
         """
         group = self._group
         if not group.is_leader or self.is_in_progress or now < self._hand_over_at:
             return False
+        if is_optional and not self.can_check:
+            return False
         if not any(group.is_nearly_caught_up(voter) for voter in group.members.transfer_candidates):
             return False
         self._hand_over_at = now + HAND_OVER_RETRY_S
-        self.start(now, None, can_commit=can_commit)
+        self.start(now, None, can_commit=can_commit, is_optional=is_optional)
         return True
 
     def _candidates(self) -> list[str]:

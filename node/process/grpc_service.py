@@ -257,6 +257,7 @@ class NodeService:
             damage=self._damage,
             disk_full=self._is_disk_full(),
             hung_disk_operation=host.hung_operation if host.level >= HUNG_DISKS_LEVEL else None,
+            has_slow_disk=host.has_slow_disk and host.level >= HUNG_DISKS_LEVEL,
             waiting_for_space=host.space.waiting_jobs(),
             cluster_level=host.level,
             program_level=LEVEL,

@@ -63,10 +63,10 @@ class DiskReads:
         self._gets_waiting = 0
         self.loads_total = 0
 
-    def check_hung(self, now: float) -> bool:
+    def check_hung(self, now: float, *, is_patient: bool) -> bool:
         """Return whether a read hangs. When that begins, end the wait of all requests."""
         was_hung = self.watch.is_hung
-        self.watch.poll(now)
+        self.watch.poll(now, is_patient=is_patient)
         if self.watch.is_hung and not was_hung:
             for waiter in [waiter for waiters in self._waiters.values() for waiter in waiters]:
                 if waiter.is_request and waiter.missing > 0:

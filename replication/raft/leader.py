@@ -205,14 +205,14 @@ class Leader:
         return bool(self._reads)
 
     # ------------------------------------------------------------------ leadership transfer
-    def check_transfer(self, target: str | None) -> None:
+    def check_transfer(self, target: str | None, *, is_optional: bool) -> None:
         """Ask `target`, or every voter if None, whether it reaches a majority. Those that do are added to `electable`.
 
         A transfer skips the pre-vote, so a target that cannot win would depose this leader for nothing.
         """
         for voter in self._members.other_voters:
             if target in (None, voter):
-                self._members.send(voter, Message(Kind.TRANSFER_CHECK, self._engine.term))
+                self._members.send(voter, Message(Kind.TRANSFER_CHECK, self._engine.term, is_optional=is_optional))
 
     def transfer(self, target: str | None) -> bool:
         """Ask a voter with the whole log to campaign (Raft dissertation section 3.10). False if no voter qualifies."""

@@ -39,7 +39,7 @@ def check_service(cluster: Cluster, faulty: list[Machine], serve: Callable[[floa
     """
     world, pace = cluster.world, cluster.knobs.pace
     world.wait_until_resolved(partial(_missing_link, cluster, faulty), _RECONNECT_BOUND_S * pace, _POLL_S)
-    serve(_FIRST_SERVED_BOUND_S * pace + _late_detection_s(faulty))
+    serve(_FIRST_SERVED_BOUND_S * pace)
     terms: dict[int, set[int]] = defaultdict(set)
     changed_at = world.now
     while world.now < changed_at + steady_s:
@@ -50,15 +50,7 @@ def check_service(cluster: Cluster, faulty: list[Machine], serve: Callable[[floa
             if term - (first := min(terms[group_id])) > _NEW_TERMS_MAX:
                 raise world.violation(f"group {group_id} went from term {first} to {term} with a majority healed")
         world.run_until(world.now + _PROBE_INTERVAL_S * pace)
-        serve((_OUTAGE_BOUND_S - _PROBE_INTERVAL_S) * pace + _late_detection_s(faulty))
-
-
-def _late_detection_s(faulty: list[Machine]) -> float:
-    """Return how much later than usual a faulty node would notice hung reads (the known limit "Slow, then hung")."""
-    hung = [machine for machine in faulty if machine.are_reads_hung]
-    running = [(machine.process.host.disk_reads.watch, machine.clock) for machine in hung if machine.process]
-    delays = [watch.timeout_at(clock.monotonic()) - watch.timeout_at(math.inf) for watch, clock in running]
-    return max(delays, default=0.0)
+        serve((_OUTAGE_BOUND_S - _PROBE_INTERVAL_S) * pace)
 
 
 def _missing_link(cluster: Cluster, faulty: list[Machine]) -> str:

@@ -18,7 +18,7 @@ from simulation.transactions import leaders_of
 from topology.catalog.encryption import is_encrypting
 from topology.catalog.tables import JOBS_TABLE, SYSTEM_REGION
 from topology.placement.assignment import CATALOG_PARTITION
-from topology.status.waiting import NO_REPLACEMENT, WaitingJob, waiting_jobs
+from topology.status.waiting import NO_REPLACEMENT, SLOW_DISK, WaitingJob, waiting_jobs
 from wire import catalog_pb2 as pb
 
 if TYPE_CHECKING:
@@ -78,7 +78,9 @@ class ClusterSnapshot:
     def _justified_waits(self) -> list[WaitingJob]:
         # A node whose disk fails, or that has just restarted, counts as down before the status can show that.
         waits = self._waiting_jobs(name for name in self.running if name in self._stable_nodes)
-        return [wait for wait in waits if wait.reason.startswith(NO_REPLACEMENT) or self._has_failed(wait.node)]
+        # A disk counts as slow for a while after its fault has ended, which delays only the return of leaderships.
+        outlasting = (NO_REPLACEMENT, SLOW_DISK)
+        return [wait for wait in waits if wait.reason.startswith(outlasting) or self._has_failed(wait.node)]
 
     def _waiting_jobs(self, responding: Iterable[str]) -> list[WaitingJob]:
         statuses = [status() for name in responding if (status := self.running[name].status) is not None]

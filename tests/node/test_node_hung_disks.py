@@ -1,4 +1,4 @@
-"""A node whose disk hangs gives up its leaderships, and a slow disk does not (docs/decisions/0044). In virtual time."""
+"""A node whose disk hangs or is very slow gives up its leaderships (docs/decisions/0044). In virtual time."""
 
 from __future__ import annotations
 
@@ -115,18 +115,52 @@ def test_one_hung_read_on_an_idle_node_is_detected():
     assert not disks.leader.host.led_groups()
 
 
+@pytest.mark.parametrize(("slow_down", "hang"), [(slow_reads, hang_reads), (slow_syncs, hang_syncs)])
+def test_a_leader_whose_disk_was_slow_before_it_hangs_is_replaced_as_quickly(slow_down, hang):
+    disks = with_preferred_leader()
+    slow_down(disks.leader.machine, 0.95)
+    longest_outage_s(disks.cluster, 4.0)
+    disks.cluster.run(3.0)
+    assert disks.cluster.leader(1) is disks.leader
+    hang(disks.leader.machine)
+    assert longest_outage_s(disks.cluster, 2.4) <= 1.4
+
+
+def test_a_read_that_waits_for_a_slow_disk_is_refused_once_another_node_leads():
+    disks = SlowDisks(read_s=0.95)
+    allow_refusals(disks.cluster)
+    assert disks.results(operation(GET_STRONG, KEYS[0]), after_s=1.0)[0].status == OK
+    disks.leader.machine.hang_reads()
+    assert disks.results(operation(GET_STRONG, KEYS[1]), after_s=DETECTED_S)[0].status == OVERLOADED
+
+
+def test_a_node_with_a_slow_disk_accepts_only_necessary_transfers():
+    disks = with_preferred_leader()
+    cluster, slow = disks.cluster, disks.leader
+    slow_reads(slow.machine, 1.5)
+    for key in KEYS[:2]:
+        disks.results(operation(GET_EVENTUAL, key), after_s=1.6)
+    term = term_of(cluster)
+    assert longest_outage_s(cluster, RETRY_S + 1.0) == STEP_S
+    assert (term_of(cluster), slow.host.has_slow_disk) == (term, True)
+    cluster.leader(1).host.start_transfer(1, slow.node_id)
+    cluster.run(FAST_S)
+    assert cluster.leader(1) is slow
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("slow_down", [slow_reads, slow_syncs])
 @pytest.mark.parametrize("slow_nodes", [1, 3])
-def test_slow_disks_cause_no_election(slow_down, slow_nodes):
-    """The disks get slower step by step, until their operations take much longer than the first timeout."""
+def test_the_leadership_settles_when_disks_become_slow_step_by_step(slow_down, slow_nodes):
     disks = with_preferred_leader()
-    term = term_of(disks.cluster)
-    for seconds in (0.9, 1.4, 2.0):
+    first_term, terms = term_of(disks.cluster), []
+    for seconds in (0.9, 1.4, 1.4, 2.0, 2.0):
         for machine in disks.cluster.machines.values() if slow_nodes == 3 else [disks.leader.machine]:
             slow_down(machine, seconds)
         longest_outage_s(disks.cluster, 6.0)
-    assert term_of(disks.cluster) == term
+        terms.append(term_of(disks.cluster) - first_term)
+    assert terms[0] == 0
+    assert terms[2] == terms[-1] <= 3
 
 
 @pytest.mark.parametrize("slow_down", [slow_reads, pytest.param(slow_syncs, marks=pytest.mark.slow)])

@@ -62,6 +62,14 @@ def test_a_move_and_a_split_behind_it_wait_for_the_destination(fault: dict[str, 
     ]
 
 
+def test_a_slow_disk_delays_a_hand_over_but_not_a_move() -> None:
+    layout = moving_to_n4()
+    statuses = statuses_of(layout)
+    layout.partitions[1].preferred_leader = "n4"
+    statuses["n4"].has_slow_disk = True
+    assert lines(layout, statuses) == ["the hand-over of partition 1 cannot finish while node n4 has a slow disk"]
+
+
 def test_a_move_waits_for_the_disk_of_its_destination() -> None:
     layout = moving_to_n4()
     statuses = statuses_of(layout)

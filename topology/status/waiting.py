@@ -20,6 +20,7 @@ from wire.data_pb2 import NodeStatus, ReplicaStatus
 # The key in NodeStatus.waiting_for_space of a node that rejects snapshots.
 COPYING_A_REPLICA: Final = "copying a replica"
 SHORT_OF_SPACE: Final = "is short of disk space"
+SLOW_DISK: Final = "has a slow disk"
 NO_REPLACEMENT: Final = "has no replacement in"
 
 
@@ -118,6 +119,10 @@ class _Cluster:
                 is_stalled = partition.is_move_stalled and job == "move" and node_id in arriving
                 if reason := self._failure(node_id, leader) or ("is not catching up" if is_stalled else None):
                     yield job, node_id, reason
+                elif (job, node_id) == ("hand-over", partition.preferred_leader) and self._statuses[
+                    node_id
+                ].has_slow_disk:
+                    yield job, node_id, SLOW_DISK
         if not partition.target_replicas:
             yield from self._evacuation_waits(partition)
 
