@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from replication.messages import PeerMessage, decode, encode_into
 from simulation.checks import Checks
+from simulation.cuts import Cuts
 from simulation.world import World
 from wire import replication_pb2
 from wire.partition_messages import PartitionKind
@@ -83,9 +84,7 @@ class Network:
         self._processes: dict[str, Process] = {}
         self._streams: dict[tuple[str, str], Stream] = {}
         self._epochs: dict[tuple[str, str], int] = {}
-        self._cuts: dict[tuple[str, str], int] = {}
-        # The number of calls to `heal_all`. It keeps the timer of an earlier cut from ending a later cut.
-        self._healings = 0
+        self._cuts = Cuts(world, self._release)
         # Called with the source and target of a link that is no longer cut.
         self.on_healed: Callable[[tuple[str, str]], None] = lambda _pair: None
         self._slow: dict[tuple[str, str], tuple[float, float]] = {}
@@ -119,7 +118,7 @@ class Network:
 
     # ------------------------------------------------------------------ connections
     def is_cut(self, source: str, target: str) -> bool:
-        return self._cuts.get((source, target), 0) > 0
+        return (source, target) in self._cuts
 
     def is_disturbed(self, source: str, target: str) -> bool:
         """Whether the link from `source` to `target` is cut, slow or lossy."""
@@ -289,9 +288,7 @@ class Network:
     def cut(self, source: str, target: str, seconds: float) -> None:
         """Block traffic in one direction for `seconds`. Streams break if the cut outlasts their keepalive."""
         pair = (source, target)
-        self._cuts[pair] = self._cuts.get(pair, 0) + 1
-        healings = self._healings
-        self._world.at(seconds, lambda: self._heal(pair) if healings == self._healings else None)
+        self._cuts.add(pair, seconds)
         self._watch(pair, pair)
         if self._randomness.random() < 0.5:
             # Keepalives need both directions, so the cut may break the reverse stream too.
@@ -299,8 +296,7 @@ class Network:
 
     def silence(self, source: str, target: str) -> None:
         """Block traffic in one direction until it is healed, without breaking any stream."""
-        pair = (source, target)
-        self._cuts[pair] = self._cuts.get(pair, 0) + 1
+        self._cuts.add((source, target), None)
 
     def _watch(self, victim: tuple[str, str], cut: tuple[str, str]) -> None:
         stream = self._streams.get(victim)
@@ -313,10 +309,7 @@ class Network:
 
         self._world.at(self._randomness.uniform(*NOTICED_LATE_S), keepalive_missed)
 
-    def _heal(self, pair: tuple[str, str]) -> None:
-        self._cuts[pair] = max(0, self._cuts.get(pair, 0) - 1)
-        if self._cuts[pair]:
-            return
+    def _release(self, pair: tuple[str, str]) -> None:
         self.on_healed(pair)
         stream = self._streams.get(pair)
         if stream is not None and not stream.is_broken:
@@ -333,15 +326,9 @@ class Network:
         self._lossy[source, target] = (self._world.now + seconds, probability)
 
     def heal(self, source: str, target: str) -> None:
-        pair = (source, target)
-        if self._cuts.get(pair, 0):
-            self._cuts[pair] = 1
-            self._heal(pair)
+        self._cuts.heal((source, target))
 
     def heal_all(self) -> None:
-        self._healings += 1
         self._slow.clear()
         self._lossy.clear()
-        for pair in [pair for pair, count in self._cuts.items() if count]:
-            self._cuts[pair] = 1
-            self._heal(pair)
+        self._cuts.heal_all()

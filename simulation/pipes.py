@@ -17,6 +17,7 @@ from typing import Any, cast
 import grpc
 import grpc.aio
 
+from simulation.cuts import Cuts
 from simulation.incarnation import Incarnation
 from simulation.network import NOTICED_AT_ONCE_S, NOTICED_LATE_S, Network
 from simulation.world import World
@@ -231,10 +232,8 @@ class Pipes:
         self._randomness = world.random_stream("pipes")
         self._servers: dict[str, Server] = {}
         self._connections: dict[_Connection, None] = {}
-        self._cuts: dict[tuple[str, str], int] = {}
+        self._cuts = Cuts(world, self._release)
         self._slow: dict[tuple[str, str], tuple[float, float]] = {}
-        # The number of calls to `heal_all`. It keeps the timer of an earlier cut from ending a later cut.
-        self._healings = 0
         network.on_healed = self._release
 
     # ------------------------------------------------------------------ processes
@@ -260,7 +259,7 @@ class Pipes:
 
     # ------------------------------------------------------------------ streams
     def is_cut(self, source: str, target: str) -> bool:
-        return self._cuts.get((source, target), 0) > 0 or self._network.is_cut(source, target)
+        return (source, target) in self._cuts or self._network.is_cut(source, target)
 
     def _latency(self, source: str, target: str) -> float:
         latency = self._randomness.uniform(0.2, 1.8) * self._latency_s
@@ -384,19 +383,13 @@ class Pipes:
     def cut(self, source: str, target: str, seconds: float) -> None:
         """Block traffic in one direction for `seconds`. Streams break if the cut outlasts their keepalive."""
         pair = (source, target)
-        self._cuts[pair] = self._cuts.get(pair, 0) + 1
-        healings = self._healings
-        self._world.at(seconds, lambda: self._heal(pair) if healings == self._healings else None)
+        self._cuts.add(pair, seconds)
         self._world.at(self._randomness.uniform(*NOTICED_LATE_S), lambda: self._keepalive_missed(pair))
 
     def _keepalive_missed(self, pair: tuple[str, str]) -> None:
         if self.is_cut(*pair):
             for connection in self._between(*pair):
                 self.break_stream(connection, self._notice_delay(), self._notice_delay())
-
-    def _heal(self, pair: tuple[str, str]) -> None:
-        self._cuts[pair] = max(0, self._cuts.get(pair, 0) - 1)
-        self._release(pair)
 
     def _release(self, pair: tuple[str, str]) -> None:
         if self.is_cut(*pair):
@@ -417,8 +410,5 @@ class Pipes:
         self._slow[source, target] = (self._world.now + seconds, extra_s)
 
     def heal_all(self) -> None:
-        self._healings += 1
         self._slow.clear()
-        for pair in [pair for pair, count in self._cuts.items() if count]:
-            self._cuts[pair] = 1
-            self._heal(pair)
+        self._cuts.heal_all()
