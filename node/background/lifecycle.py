@@ -18,7 +18,7 @@ from wire import catalog_pb2, data_pb2, log_pb2
 # The catalog's leader stops waiting for a node or router that has not reported for this long. That is safe because a
 # router checks with the catalog's leader before it tells a client that a table does not exist.
 REPORT_TIMEOUT_S = 1.5
-_BEING_BUILT = frozenset((catalog_pb2.INDEX_CREATING, catalog_pb2.INDEX_BACKFILLING))
+BEING_BUILT = frozenset((catalog_pb2.INDEX_CREATING, catalog_pb2.INDEX_BACKFILLING))
 _DEFAULT_VECTORS = VectorSettings()
 
 
@@ -133,7 +133,7 @@ def _being_built(table: catalog_pb2.Table) -> Iterator[catalog_pb2.Index]:
     if table.state in (catalog_pb2.TABLE_CREATING, catalog_pb2.TABLE_ACTIVE):
         for index in table.indexes:
             # Global indexes are built after a bulk load: the load runs faster, and the backfill signals completion.
-            if index.state in _BEING_BUILT and not (table.load_job_json and index.kind == catalog_pb2.INDEX_GLOBAL):
+            if index.state in BEING_BUILT and not (table.load_job_json and index.kind == catalog_pb2.INDEX_GLOBAL):
                 yield index
 
 
@@ -315,7 +315,7 @@ class _Readiness:
                     forget_index=catalog_pb2.ForgetIndex(table_id=table_id, index_id=index_id)
                 )
             return
-        if index.state not in _BEING_BUILT:
+        if index.state not in BEING_BUILT:
             return
         # Call this in every state, because the first call records the catalog version to wait for.
         is_served = self._is_served(index_id)

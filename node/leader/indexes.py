@@ -23,6 +23,7 @@ from node.storage.errors import StoreError
 from replication.ports import NotCached
 from replication.raft.replica import RaftReplica
 from runtime.logs import get_logger
+from topology.status.waiting import BUILDING_AN_INDEX
 from wire import data_pb2, log_pb2
 from wire.partition_messages import PartitionKind, PartitionMessage
 
@@ -241,7 +242,7 @@ class IndexLeader:
             return None
         self._failures.pop(index_id, None)
         space = self._cluster.space
-        if step.index_changes and not space.admit("building an index", space.cluster_shortage()):
+        if step.index_changes and not space.admit(BUILDING_AN_INDEX, space.cluster_shortage()):
             self._retry_at[index_id] = math.inf
             return None
         if not step.done and step.index_changes and self._cluster.backfill_rate(index_id) is not None:

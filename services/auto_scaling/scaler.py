@@ -81,6 +81,7 @@ class Scaler:
 
     def _schedule(self) -> list[tuple[int, Target]]:
         """Return the targets whose capacity can change, each with the end of its next evaluation window."""
+        self._rewind_to(self._cluster.clock.wall_ms())
         next_end_ms = self._evaluated_until_ms + self._period_ms
         schedule = []
         for key, target in self._current_targets().items():
@@ -89,6 +90,12 @@ class Scaler:
             elif self._scales_idle_targets and (from_ms := scale_in_from_ms(target, self._settings)) is not None:
                 schedule.append((max(next_end_ms, from_ms + -from_ms % self._period_ms), target))
         return schedule
+
+    def _rewind_to(self, now_ms: int) -> None:
+        """Discard times in the future. Otherwise a clock that was set back would stop scaling until it caught up."""
+        self._last_used_ms = {key: min(used_ms, now_ms) for key, used_ms in self._last_used_ms.items()}
+        if self._evaluated_until_ms > now_ms:
+            self._evaluated_until_ms = 0
 
     async def _run(self) -> None:
         while schedule := self._schedule():

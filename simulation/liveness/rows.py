@@ -18,7 +18,7 @@ import orjson
 from dynamo.streams.names import sequence_number
 from node.background.expiry import expiring_tables, sweep_slice
 from node.background.leaders import RETRY_S, SETTLED_S
-from node.background.lifecycle import _BEING_BUILT, REPORT_TIMEOUT_S, unsettled_tables
+from node.background.lifecycle import BEING_BUILT, REPORT_TIMEOUT_S, unsettled_tables
 from node.background.move_steps import preferred_leader
 from node.machine.stream import StreamRecords
 from node.membership.planner import SIZES_TIMEOUT_S
@@ -40,12 +40,12 @@ from topology.placement.assignment import CATALOG_PARTITION
 from topology.placement.balance import MOVES_MAX
 from topology.placement.nodes import is_outage, is_serving
 from topology.settings.cluster import ClusterSettings
+from topology.status.waiting import BUILDING_AN_INDEX
 from wire import catalog_pb2 as pb
 
 Samples = Iterator[Sample]
 _ONE_OFF = (kinds.TAKE_BACKUP, *kinds.TRANSFERS, kinds.ENCRYPT_ARCHIVE)
 _LOADS = (kinds.RESTORE, kinds.IMPORT)
-_INDEX_BUILD = "building an index"
 _CONSUMERS = ("mapping", "kinesis")
 _ENDLESS = (kinds.RECOVERY, REPLICATION, *_CONSUMERS)
 _TIMED = (kinds.SCHEDULE, kinds.UPKEEP, kinds.KEY_CHECKS, kinds.KMS_DELETION)
@@ -148,7 +148,7 @@ def _backfills(view: ClusterSnapshot) -> Samples:
         for index_id in state.unfinished_backfills:
             # A backfill waits while the outbox is full, and while another index is being built.
             measure = tuple(one.cursor for one in state.backfills.values()), tuple(one.measure for one in _feeds(view))
-            is_healthy = view.can_serve and not view.is_waiting(_INDEX_BUILD)
+            is_healthy = view.can_serve and not view.is_waiting(BUILDING_AN_INDEX)
             yield Sample(f"index {index_id} in partition {group_id}", measure, is_healthy)
 
 
@@ -183,8 +183,8 @@ def _table_changes(view: ClusterSnapshot) -> Samples:
     """Sample the tables and indexes that are being created, deleted or encrypted."""
     for table in unsettled_tables(view.catalog):
         if not (_is_left_to_worker(table) or _is_only_purging(table)):
-            builds_index = table.state != pb.TABLE_DELETING and any(one.state in _BEING_BUILT for one in table.indexes)
-            is_healthy = view.can_serve and not (builds_index and view.is_waiting(_INDEX_BUILD))
+            builds_index = table.state != pb.TABLE_DELETING and any(one.state in BEING_BUILT for one in table.indexes)
+            is_healthy = view.can_serve and not (builds_index and view.is_waiting(BUILDING_AN_INDEX))
             # Each new catalog leader restarts the minimum duration of a vector index's state.
             is_timed = is_healthy and any(index.HasField("vector") for index in table.indexes)
             measure = _table_work(view), view.group(CATALOG_PARTITION).term if is_timed else None
@@ -273,7 +273,7 @@ def _one_off_jobs(view: ClusterSnapshot) -> Samples:
         saved = tuple(orjson.dumps(job.progress | {"problem": ""}) for job in jobs), _table_work(view)
         for job in jobs:
             # A job that loads a table ends only when the table's indexes are built.
-            is_waiting = view.waits_for_space(job.kind) or (job.kind in _LOADS and view.is_waiting(_INDEX_BUILD))
+            is_waiting = view.waits_for_space(job.kind) or (job.kind in _LOADS and view.is_waiting(BUILDING_AN_INDEX))
             is_healthy = view.can_run_workers and not (is_waiting or view.waits_for_archive)
             # ENCRYPT_ARCHIVE saves no progress, so use the last object written to the archive.
             written = next(reversed(view.cluster.objects.stored), "") if job.kind == kinds.ENCRYPT_ARCHIVE else ""
@@ -291,8 +291,7 @@ def _leases(view: ClusterSnapshot) -> Samples:
 def _scalers(view: ClusterSnapshot) -> Samples:
     for router_id, router in view.cluster.routers.items():
         scaler = router.process.core.cluster.part(Scaler) if router.process is not None else None
-        now_ms = router.clock.wall_ms()
-        if scaler and any(scaler._evaluated_until_ms < used_ms <= now_ms for used_ms in scaler._last_used_ms.values()):
+        if scaler and any(scaler._evaluated_until_ms < used_ms for used_ms in scaler._last_used_ms.values()):
             targets = (scaler._targets[key] for key in scaler._last_used_ms)
             if all(map(can_scale_out, targets)):
                 yield Sample(

@@ -134,6 +134,17 @@ def test_two_routers_act_once_and_the_survivor_scales_in_and_becomes_idle(bench:
     assert bench.target().capacity == 20
 
 
+@pytest.mark.parametrize("bench", [False], indirect=True)
+def test_a_router_keeps_scaling_after_its_clock_is_set_back(bench: Bench) -> None:
+    clock = bench.database.routers["r2"].clock
+    clock.jump(3_600_000)
+    bench.run("r2", bench.write("r2", 1))
+    bench.wait(2)
+    clock.jump(-3_600_000)
+    bench.run("r2", bench.write("r2", 6))
+    assert bench.target().capacity == 20
+
+
 @pytest.mark.parametrize("bench", [True], indirect=True)
 def test_a_throttled_table_climbs_to_its_demand(bench: Bench) -> None:
     bench.write_through_both(18)

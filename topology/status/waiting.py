@@ -17,7 +17,8 @@ from topology.status.health import describe_partitions, leader_of, listed
 from wire import catalog_pb2 as pb
 from wire.data_pb2 import NodeStatus, ReplicaStatus
 
-# The key in NodeStatus.waiting_for_space of a node that rejects snapshots.
+# The keys in NodeStatus.waiting_for_space of a node that pauses backfills, and of one that rejects snapshots.
+BUILDING_AN_INDEX: Final = "building an index"
 COPYING_A_REPLICA: Final = "copying a replica"
 SHORT_OF_SPACE: Final = "is short of disk space"
 SLOW_DISK: Final = "has a slow disk"
