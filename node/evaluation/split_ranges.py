@@ -15,16 +15,25 @@ from wire.operation_kinds import KEYED, PARTITION_WIDE
 
 def is_moved(lineage: Lineage, operation: data_pb2.Operation) -> bool:
     """Whether the response to the operation must be MOVED. A TRANSACT is checked later, by `has_moved_part`."""
-    if not lineage.splits:
-        return False
+    return lineage.splits > 0 and _exceeds(operation, lineage.end, lineage.splits)
+
+
+def belongs_to_child(operation: data_pb2.Operation, child_hashes: list[bytes]) -> bool:
+    """Whether any part of the operation belongs to the children whose ranges start at `child_hashes`."""
+    if operation.kind == data_pb2.TRANSACT:
+        return has_moved_part(data_pb2.Transaction.FromString(operation.item), operation.partition, min(child_hashes))
+    return _exceeds(operation, min(child_hashes), len(child_hashes))
+
+
+def _exceeds(operation: data_pb2.Operation, end: bytes, splits: int) -> bool:
     kind = operation.kind
     if kind in KEYED:
-        return lineage.has_moved(operation.key)
+        return operation.key >= end
     if kind in PARTITION_WIDE:
-        return operation.splits < lineage.splits
+        return operation.splits < splits
     if kind in (data_pb2.RANGE_STRONG, data_pb2.RANGE_EVENTUAL):
-        return not b"" < operation.range.end <= lineage.end
-    return any(lineage.has_moved(key) for key in batch_keys(operation))
+        return not b"" < operation.range.end <= end
+    return any(key >= end for key in batch_keys(operation))
 
 
 def batch_keys(operation: data_pb2.Operation) -> Iterable[bytes]:

@@ -10,6 +10,7 @@ from collections.abc import Callable
 
 from node.base.interfaces import Compute
 from node.base.transaction_statistics import TransactionStatistics
+from node.evaluation.split_ranges import belongs_to_child
 from node.indexing.held_responses import HeldResponses
 from node.indexing.incoming import IncomingFeeds
 from node.indexing.partition_map import ClusterView
@@ -54,6 +55,8 @@ class Replica:
         # None unless this replica is the leader and ready to serve.
         self.leadership: Leadership | None = None
         self.transfer = Transfer(group)
+        # The first hashes of the children that the catalog lists, in ascending order.
+        self.child_hashes: list[bytes] = []
         self._hybrid_clock = hybrid_clock
         self._range_slices = range_slices
         self._disk_reads = disk_reads
@@ -88,10 +91,22 @@ class Replica:
         group.gate_applies(ApplyGate(group, state, disk_reads, wake).last_ready_index)
 
     # ------------------------------------------------------------------ arrivals
+    @property
+    def lacks_split(self) -> bool:
+        """Whether the catalog lists a child whose range this replica still has.
+
+        A leader must not serve that range: it may have lost the split in a recovery that the child has survived.
+        """
+        return bool(self.child_hashes) and self.state.lineage.can_split_at(self.child_hashes[0])
+
     def arrive(self, session: RouterSession, operation: data_pb2.Operation, kind: int) -> bool:
         """Queue, serve or reject one operation. Return True if the partition needs a turn."""
         if kind in EVENTUAL_READS:
             return self.eventual_reads.arrive(session, operation)
+        if self.child_hashes and self.lacks_split and belongs_to_child(operation, self.child_hashes):
+            status = data_pb2.UNAVAILABLE if self.group.is_leader else data_pb2.NOT_LEADER
+            session.refuse(operation.id, status, self.group.leader_id)
+            return False
         if kind in STRONG_READS:
             if kind in READ_ROUNDS:
                 return self._take_read_round(session, operation)
@@ -147,7 +162,7 @@ class Replica:
         """Handle a message from a replica of another partition. The caller must schedule a turn."""
         if message.kind is PartitionKind.FEED:
             is_splitting = self.leadership is not None and self.leadership.split.is_proposed
-            self._incoming_feeds.arrived(sender, message, is_splitting)
+            self._incoming_feeds.arrived(sender, message, is_splitting or self.lacks_split)
         elif message.kind is PartitionKind.DELIVERY_QUERY:
             if self.state.has_delivered_for(message.partition):
                 self._cluster.send(sender, message.partition, PartitionMessage(PartitionKind.DELIVERED, 0))

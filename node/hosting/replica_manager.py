@@ -18,6 +18,7 @@ from node.hosting.syncs import Syncs
 from node.storage.identity import raise_format
 from replication.batching.appends import SharedAppends
 from replication.raft.replica import RaftReplica
+from topology.placement.splits import child_hashes
 from wire.levels import HUNG_DISKS_LEVEL, SHARED_APPENDS_LEVEL, TRANSFER_CHECK_LEVEL
 
 
@@ -36,6 +37,7 @@ class ReplicaManager:
         self.level = 0
         # The peers whose streams are up, in the order in which they connected.
         self.connected_peers: dict[str, None] = {}
+        self._child_hashes: dict[int, list[bytes]] = {}
         self.on_catalog_changed: Callable[[], None] = lambda: None
         self.births = ChildBirths(parts, replicas, self.open)
         self.missed_splits = MissedSplits(parts, replicas, self.open)
@@ -44,6 +46,7 @@ class ReplicaManager:
     def open(self, group_id: int, first_voters: tuple[str, ...]) -> RaftReplica:
         replica = self._replicas.open(group_id, first_voters)
         group, replica.state.births = replica.group, self.births
+        replica.child_hashes = self._child_hashes.get(group_id, [])
         self._routers.update_replicas((group,))
         self._enable_features(replica)
         for peer in self.connected_peers:
@@ -75,6 +78,9 @@ class ReplicaManager:
                 raise_format(self._store, self.level)
                 for replica in self._replicas.values():
                     self._enable_features(replica)
+            self._child_hashes = child_hashes(catalog)
+            for group_id, replica in self._replicas.items():
+                replica.child_hashes = self._child_hashes.get(group_id, [])
             self._routers.publish_catalog(catalog)
             needs_turn = self._replicas.take_catalog(catalog) or needs_turn
             needs_turn = self._directory.take(catalog) or needs_turn or bool(self._replicas.unplaced)

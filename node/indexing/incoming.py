@@ -41,7 +41,7 @@ class IncomingFeeds:
     def arrived(self, sender: str, message: PartitionMessage, is_splitting: bool) -> None:
         """Handle a FEED message, which carries another partition's index changes. The caller must schedule a turn.
 
-        New changes are rejected while a Split entry is in flight (`is_splitting`), as the hash range may soon shrink.
+        New changes are rejected while a split is about to be applied (`is_splitting`), as the range may soon shrink.
         """
         feed = log_pb2.IndexFeed.FromString(message.body)
         source, lineage = feed.source, self._state.lineage

@@ -1,13 +1,14 @@
 """A parent that has lost a split in a recovery repeats it, without replacing a child that has survived."""
 
 import pytest
-from moving_support import GROUP, MovingCluster
+from moving_support import GROUP, TABLE_ID, Asker, MovingCluster
 from test_node_cut_disks import cut_disks, move, repeat_split, restart_with
 from test_node_splits import CHILD, FIRST_NODES, HIGH, LOW, ask, child_leader, read_child, record_split, start_split
 
 from node.splitting.duties import start_splits
 from replication.messages import Kind, Message
-from wire import data_pb2, replication_pb2
+from wire import data_pb2, log_pb2, replication_pb2
+from wire.partition_messages import PartitionKind, PartitionMessage
 
 pytestmark = pytest.mark.unit
 
@@ -61,6 +62,37 @@ def test_a_repeated_split_keeps_the_child_that_survived_on_a_voter_that_missed_t
     assert (cluster.read(LOW), read_child(cluster)) == ("low", b"newer")
     assert child_leader(cluster).group(CHILD).journal.missing_since_ms
     move(cluster)
+
+
+def test_a_recovered_parent_serves_nothing_in_the_range_of_its_child_before_it_repeats_the_split(cluster):
+    """It would acknowledge writes that the surviving child never gets, and return items that the child has replaced."""
+    recover_parent_without_split(cluster)
+    leader, key = cluster.wait_leader(), HIGH.encode()
+    last_index = leader.group(GROUP).journal.last_index
+    actions = [{"partition": GROUP, "table_id": TABLE_ID, "key": key}]
+    transaction = data_pb2.Transaction(partitions=[GROUP], actions=actions).SerializeToString()
+    bodies = {
+        data_pb2.PUT: b"lost",
+        data_pb2.GET_STRONG: b"",
+        data_pb2.RANGE_STRONG: b"",
+        data_pb2.MERGE: b"",
+        data_pb2.WRITE_ROWS: data_pb2.Rows(keys=[LOW.encode(), key]).SerializeToString(),
+        **dict.fromkeys((data_pb2.TRANSACT, data_pb2.READ_TOGETHER, data_pb2.READ_COLOCATED), transaction),
+    }
+    router = Asker(leader)
+    for kind, body in bodies.items():
+        operation = data_pb2.Operation(id=kind, partition=GROUP, kind=kind, table_id=TABLE_ID, key=key, item=body)
+        leader.operations_arrived(router, [operation])
+    feed = log_pb2.IndexFeed(source=2, index_changes=[{"sequence": 1, "key": key}])
+    leader.message_arrived("n2", GROUP, PartitionMessage(PartitionKind.FEED, 0, body=feed.SerializeToString()))
+    cluster.run(0.2)
+    refusals = dict.fromkeys(bodies, data_pb2.UNAVAILABLE) | {data_pb2.READ_COLOCATED: data_pb2.TRANSACTION_CONFLICT}
+    assert {kind: result.status for kind, result in router.answers().items()} == refusals
+    assert leader.group(GROUP).journal.last_index == last_index
+    assert cluster.write(LOW, "still served")
+    del cluster.post
+    repeat_split(cluster)
+    assert ask(cluster, cluster.wait_leader(), GROUP, data_pb2.PUT, HIGH, "moved").status == data_pb2.MOVED
 
 
 def test_a_voter_that_lost_the_child_stays_marked_although_the_recovered_parent_is_rebuilt(cluster):

@@ -34,6 +34,14 @@ def ring_of(catalog: pb.Catalog) -> PartitionRing:
     return _ring(data_partitions(catalog))
 
 
+def child_hashes(catalog: pb.Catalog) -> dict[int, list[bytes]]:
+    """Return the first hashes of each parent's children, in ascending order."""
+    hashes: dict[int, list[bytes]] = {}
+    for first_hash, parent in sorted((child.first_hash, child.parent) for child in catalog.partitions if child.parent):
+        hashes.setdefault(parent, []).append(first_hash)
+    return hashes
+
+
 def founding_ring(catalog: pb.Catalog) -> PartitionRing:
     """The ring as it was before any split."""
     return _ring([partition for partition in data_partitions(catalog) if not partition.parent])
