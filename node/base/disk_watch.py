@@ -15,8 +15,8 @@ log = get_logger()
 
 # An operation is overdue once it has run for the watch's timeout, which is never shorter than this.
 TIMEOUT_S_MIN: Final = 1.0
-# A disk that completes an operation within this many timeouts is only slow. For SLOW_FOR_S, a node that has to keep
-# leading then allows twice as long as that operation took. Otherwise a cluster of slow disks would serve nothing.
+# A disk that completes an operation within this many timeouts is only slow. For SLOW_FOR_S, an overdue operation
+# then hangs only after twice as long as that one took. Otherwise a cluster of slow disks would serve nothing.
 SLOW_TIMEOUTS_MAX: Final = 3
 SLOW_FOR_S: Final = 60.0
 # A longer gap between two polls means that the process itself was suspended.
@@ -37,7 +37,7 @@ class DiskWatch:
         self._number = 0
         self._polled_at = self._suspended_s = 0.0
         self._extended_timeout_s = self._extended_until = 0.0
-        # When an operation was last overdue, and whether it was not the only slow one at that time.
+        # When an operation was last overdue, and whether there had been a separate stall shortly before.
         self._overdue_at = -math.inf
         self._is_recurring = False
 
@@ -51,7 +51,7 @@ class DiskWatch:
         return self._extended_timeout_s if now < self._extended_until else self._timeout_s
 
     def is_slow(self, now: float) -> bool:
-        """Whether an operation is overdue, or one of several slow operations was overdue within SLOW_FOR_S."""
+        """Whether an operation is overdue, or the disk has stalled repeatedly, the last time within SLOW_FOR_S."""
         return self.is_overdue or (self._is_recurring and now < self._overdue_at + SLOW_FOR_S)
 
     def started(self, now: float) -> int:
@@ -64,23 +64,20 @@ class DiskWatch:
         """Stop timing an operation, and return its duration in seconds."""
         took_s = self._without_suspensions(now) - self.running.pop(number)
         if self._timeout_s / 2 < took_s <= SLOW_TIMEOUTS_MAX * self._timeout_s:
-            self._is_recurring = self._is_recurring or now < self._extended_until
             self._extended_timeout_s = max(2 * took_s, self._timeout_at(now))
             self._extended_until = now + SLOW_FOR_S
         return took_s
 
-    def poll(self, now: float, *, is_patient: bool) -> float:
-        """Update the flags. Return how long the oldest operation has been running, or 0 if there is none.
-
-        An overdue operation hangs, unless the caller `is_patient` and earlier operations have extended the timeout.
-        """
+    def poll(self, now: float) -> float:
+        """Update the flags. Return how long the oldest operation has been running, or 0 if there is none."""
         waited_s = self._without_suspensions(now) - next(iter(self.running.values())) if self.running else 0.0
         was_overdue, self.is_overdue = self.is_overdue, waited_s > self._timeout_s
         if self.is_overdue:
             if not was_overdue:
-                self._is_recurring = now < self._overdue_at + SLOW_FOR_S
+                # A slow disk may have been idle for as long as it counted as slow.
+                self._is_recurring = now < self._overdue_at + SLOW_FOR_S * (2 if self._is_recurring else 1)
             self._overdue_at = now
-        was_hung, self.is_hung = self.is_hung, waited_s > self._timeout_at(now) if is_patient else self.is_overdue
+        was_hung, self.is_hung = self.is_hung, waited_s > self._timeout_at(now)
         if self.is_hung and not was_hung:
             log.error(f"{self._kind}_overdue", waited_s=round(waited_s, 1))
         return waited_s

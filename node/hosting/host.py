@@ -316,10 +316,7 @@ class NodeHost:
         """Give up all leaderships while a disk operation is overdue. Heartbeats continue, so no follower notices."""
         syncs, reads = self._turns.syncs, self.disk_reads
         was_overdue = syncs.watch.is_overdue or reads.watch.is_overdue
-        # Waiting for a slow disk makes sense only until other nodes have taken over.
-        is_patient = not was_overdue or bool(self.led_groups())
-        is_sync_hung = syncs.check_hung(now, is_patient=is_patient)
-        is_read_hung = reads.check_hung(now, is_patient=is_patient)
+        is_sync_hung, is_read_hung = syncs.check_hung(now), reads.check_hung(now, self.led_groups)
         overdue = "sync" if syncs.watch.is_overdue else "read" if reads.watch.is_overdue else None
         if not (overdue or was_overdue):
             return

@@ -101,9 +101,9 @@ class Syncs:
             self._links.send(target, group_id, message)
         return committing
 
-    def check_hung(self, now: float, *, is_patient: bool) -> bool:
+    def check_hung(self, now: float) -> bool:
         """Return whether the running sync hangs. Raises TimeoutError after SYNC_STUCK_S."""
-        if (waited_s := self.watch.poll(now, is_patient=is_patient)) > SYNC_STUCK_S:
+        if (waited_s := self.watch.poll(now)) > SYNC_STUCK_S:
             raise TimeoutError(f"a disk sync has not completed after {waited_s:.0f} s")
         return self.watch.is_hung
 

@@ -75,7 +75,7 @@ class Transfer:
         A leader that cannot commit does not wait for its entries in flight. Its successor commits them.
         """
         group = self._group
-        if not group.is_leader or self.is_in_progress or now < self._hand_over_at:
+        if not group.is_leader or self.paused_until or now < self._hand_over_at:
             return False
         if is_optional and not self.can_check:
             return False

@@ -52,6 +52,8 @@ class DiskReads:
         timeout_s: float = 0.0,
     ) -> None:
         self.watch = DiskWatch("read", timeout_s)
+        # Whether requests that miss the cache get no load.
+        self.is_rejecting = False
         self._load = load
         self._in_thread = in_thread
         self._call_soon = call_soon
@@ -63,23 +65,25 @@ class DiskReads:
         self._gets_waiting = 0
         self.loads_total = 0
 
-    def check_hung(self, now: float, *, is_patient: bool) -> bool:
-        """Return whether a read hangs. When that begins, end the wait of all requests."""
-        was_hung = self.watch.is_hung
-        self.watch.poll(now, is_patient=is_patient)
-        if self.watch.is_hung and not was_hung:
+    def check_hung(self, now: float, led_groups: Callable[[], list[int]]) -> bool:
+        """Return whether a read hangs. End the wait of all requests when they should be retried on another node."""
+        was_rejecting, watch = self.is_rejecting, self.watch
+        watch.poll(now)
+        # Waiting for a slow disk makes sense only until other nodes have taken over.
+        self.is_rejecting = watch.is_hung or (watch.is_overdue and not led_groups())
+        if self.is_rejecting and not was_rejecting:
             for waiter in [waiter for waiters in self._waiters.values() for waiter in waiters]:
                 if waiter.is_request and waiter.missing > 0:
                     waiter.missing = 0
                     waiter.loaded()
-        return self.watch.is_hung
+        return watch.is_hung
 
     def try_load(self, misses: list[Miss], read_again: Callable[[], None]) -> bool:
         """Like `load`, for a request that can be retried elsewhere. Returns False if reads hang or the queue is full.
 
         If reads begin to hang, `read_again` is called without the load.
         """
-        if self.watch.is_hung or len(self._queue) >= MISSES_QUEUED_MAX:
+        if self.is_rejecting or len(self._queue) >= MISSES_QUEUED_MAX:
             return False
         self.load(misses, read_again, is_request=True)
         return True

@@ -17,11 +17,11 @@ def run_operation(watch: DiskWatch, *, start: float, seconds: float) -> float | 
     """Poll during one operation, and return after how many seconds it counted as hung, if it did."""
     number, hung_after_s = watch.started(start), None
     for tick in range(1, int(seconds * 4) + 1):
-        waited_s = watch.poll(start + tick / 4, is_patient=True)
+        waited_s = watch.poll(start + tick / 4)
         if watch.is_hung and hung_after_s is None:
             hung_after_s = waited_s
     assert watch.ended(number, start + seconds) == seconds
-    assert (watch.poll(start + seconds, is_patient=True), watch.is_hung) == (0.0, False)
+    assert (watch.poll(start + seconds), watch.is_hung) == (0.0, False)
     return hung_after_s
 
 
@@ -40,17 +40,6 @@ def test_the_timeout_depends_on_earlier_operations(earlier_s: float, idle_s: flo
     assert run_operation(watch, start=100.0 + earlier_s + idle_s, seconds=10.0) == hung_after_s
 
 
-def test_earlier_operations_do_not_extend_the_timeout_of_an_impatient_caller() -> None:
-    watch = DiskWatch("read", timeout_s=1.0)
-    run_operation(watch, start=100.0, seconds=2.5)
-    watch.started(103.0)
-    for now in (104.0, 104.25):
-        watch.poll(now, is_patient=True)
-    assert (watch.is_overdue, watch.is_hung) == (True, False)
-    watch.poll(104.25, is_patient=False)
-    assert watch.is_hung
-
-
 @pytest.mark.parametrize(("idle_s", "is_slow"), [(0.0, True), (SLOW_FOR_S, False)])
 def test_a_disk_is_slow_for_a_while_after_two_overdue_operations_in_quick_succession(idle_s, is_slow) -> None:
     watch = DiskWatch("read", timeout_s=1.0)
@@ -61,18 +50,26 @@ def test_a_disk_is_slow_for_a_while_after_two_overdue_operations_in_quick_succes
     assert not watch.is_slow(104.0 + idle_s + SLOW_FOR_S)
 
 
+def test_a_disk_that_was_slow_until_just_now_is_slow_again_after_one_stall() -> None:
+    watch = DiskWatch("read", timeout_s=1.0)
+    for start in (100.0, 102.0, 110.0 + SLOW_FOR_S):
+        assert not watch.is_slow(start)
+        run_operation(watch, start=start, seconds=2.0)
+    assert watch.is_slow(112.0 + SLOW_FOR_S)
+
+
 def test_one_hung_operation_is_detected_while_others_complete() -> None:
     watch = DiskWatch("read", timeout_s=1.0)
     watch.started(100.0)
     for now in (100.5, 101.0, 101.5):
         watch.ended(watch.started(now), now)
-    assert (watch.poll(101.5, is_patient=True), watch.is_hung) == (1.5, True)
+    assert (watch.poll(101.5), watch.is_hung) == (1.5, True)
 
 
 def test_time_in_which_the_process_was_paused_does_not_count() -> None:
     watch = DiskWatch("sync", timeout_s=1.0)
     watch.started(100.0)
-    assert [watch.poll(now, is_patient=True) for now in (100.5, 160.5, 161.0)] == [0.5, 0.5, 1.0]
+    assert [watch.poll(now) for now in (100.5, 160.5, 161.0)] == [0.5, 0.5, 1.0]
     assert not watch.is_hung
 
 

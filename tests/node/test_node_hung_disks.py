@@ -19,6 +19,8 @@ pytestmark = pytest.mark.unit
 
 STEP_S = 0.2
 DETECTED_S = 1.2
+# The known limit "Several slow disks": a node stops accepting the leadership after its second stall.
+SLOW_DISKS_TERMS_MAX = 6
 _numbers = count()
 
 
@@ -126,6 +128,19 @@ def test_a_leader_whose_disk_was_slow_before_it_hangs_is_replaced_as_quickly(slo
     assert longest_outage_s(disks.cluster, 2.4) <= 1.4
 
 
+def test_one_earlier_stall_of_all_disks_does_not_delay_the_replacement_of_a_hung_leader():
+    disks = with_preferred_leader()
+    cluster = disks.cluster
+    for machine in cluster.machines.values():
+        slow_reads(machine, 2.8)
+        cluster.fake_router(machine.process).submit(*(operation(GET_EVENTUAL, key) for key in KEYS[:2]))
+    cluster.run(3.0)
+    for machine in cluster.machines.values():
+        slow_reads(machine, 0.001)
+    cluster.leader(1).machine.hang_reads()
+    assert longest_outage_s(cluster, 2.4) <= 1.4
+
+
 def test_a_read_that_waits_for_a_slow_disk_is_refused_once_another_node_leads():
     disks = SlowDisks(read_s=0.95)
     allow_refusals(disks.cluster)
@@ -160,7 +175,7 @@ def test_the_leadership_settles_when_disks_become_slow_step_by_step(slow_down, s
         longest_outage_s(disks.cluster, 6.0)
         terms.append(term_of(disks.cluster) - first_term)
     assert terms[0] == 0
-    assert terms[2] == terms[-1] <= 3
+    assert terms[2] == terms[-1] <= (3 if slow_nodes == 1 else SLOW_DISKS_TERMS_MAX)
 
 
 @pytest.mark.parametrize("slow_down", [slow_reads, pytest.param(slow_syncs, marks=pytest.mark.slow)])
@@ -172,7 +187,7 @@ def test_disks_that_all_become_very_slow_at_once_do_not_keep_passing_the_leaders
     longest_outage_s(disks.cluster, 12.0)
     term = term_of(disks.cluster)
     longest_outage_s(disks.cluster, 12.0)
-    assert term_of(disks.cluster) == term <= first_term + 3
+    assert term_of(disks.cluster) == term <= first_term + SLOW_DISKS_TERMS_MAX
 
 
 def with_hung_follower(disks, position=0):
