@@ -900,7 +900,7 @@ class StreamProgress(_message.Message):
     def __init__(self, stream_id: _Optional[int] = ..., partition: _Optional[int] = ..., state: _Optional[_Union[_catalog_pb2.StreamState, str]] = ...) -> None: ...
 
 class NodeReport(_message.Message):
-    __slots__ = ("node_id", "catalog_version", "routers", "dropped", "indexes", "settled", "level", "streams", "address", "holds_nothing", "wants_to_leave", "partition_bytes", "cluster_id", "free_bytes", "root_key_id", "encrypting", "purged_tables", "splits", "wanted_splits", "machine_id", "cpu_percent", "led", "disk", "is_relayed")
+    __slots__ = ("node_id", "catalog_version", "routers", "dropped", "indexes", "settled", "level", "streams", "address", "holds_nothing", "wants_to_leave", "partition_bytes", "cluster_id", "free_bytes", "root_key_id", "encrypting", "purged_tables", "splits", "wanted_splits", "machine_id", "cpu_percent", "led", "disk", "is_relayed", "purge_round")
     class PartitionBytesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -932,6 +932,7 @@ class NodeReport(_message.Message):
     LED_FIELD_NUMBER: _ClassVar[int]
     DISK_FIELD_NUMBER: _ClassVar[int]
     IS_RELAYED_FIELD_NUMBER: _ClassVar[int]
+    PURGE_ROUND_FIELD_NUMBER: _ClassVar[int]
     node_id: str
     catalog_version: int
     routers: _containers.RepeatedCompositeFieldContainer[RouterVersion]
@@ -956,7 +957,8 @@ class NodeReport(_message.Message):
     led: _containers.RepeatedCompositeFieldContainer[LedPartition]
     disk: DiskReport
     is_relayed: bool
-    def __init__(self, node_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., routers: _Optional[_Iterable[_Union[RouterVersion, _Mapping]]] = ..., dropped: _Optional[_Iterable[_Union[DroppedTable, _Mapping]]] = ..., indexes: _Optional[_Iterable[_Union[IndexProgress, _Mapping]]] = ..., settled: _Optional[_Iterable[_Union[SettledReplicas, _Mapping]]] = ..., level: _Optional[int] = ..., streams: _Optional[_Iterable[_Union[StreamProgress, _Mapping]]] = ..., address: _Optional[str] = ..., holds_nothing: bool = ..., wants_to_leave: bool = ..., partition_bytes: _Optional[_Mapping[int, int]] = ..., cluster_id: _Optional[str] = ..., free_bytes: _Optional[int] = ..., root_key_id: _Optional[str] = ..., encrypting: _Optional[_Iterable[_Union[EncryptionProgress, _Mapping]]] = ..., purged_tables: _Optional[_Iterable[int]] = ..., splits: _Optional[_Iterable[_Union[_catalog_pb2.SetSplit, _Mapping]]] = ..., wanted_splits: _Optional[_Iterable[_Union[_catalog_pb2.SplitPartition, _Mapping]]] = ..., machine_id: _Optional[str] = ..., cpu_percent: _Optional[int] = ..., led: _Optional[_Iterable[_Union[LedPartition, _Mapping]]] = ..., disk: _Optional[_Union[DiskReport, _Mapping]] = ..., is_relayed: bool = ...) -> None: ...
+    purge_round: float
+    def __init__(self, node_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., routers: _Optional[_Iterable[_Union[RouterVersion, _Mapping]]] = ..., dropped: _Optional[_Iterable[_Union[DroppedTable, _Mapping]]] = ..., indexes: _Optional[_Iterable[_Union[IndexProgress, _Mapping]]] = ..., settled: _Optional[_Iterable[_Union[SettledReplicas, _Mapping]]] = ..., level: _Optional[int] = ..., streams: _Optional[_Iterable[_Union[StreamProgress, _Mapping]]] = ..., address: _Optional[str] = ..., holds_nothing: bool = ..., wants_to_leave: bool = ..., partition_bytes: _Optional[_Mapping[int, int]] = ..., cluster_id: _Optional[str] = ..., free_bytes: _Optional[int] = ..., root_key_id: _Optional[str] = ..., encrypting: _Optional[_Iterable[_Union[EncryptionProgress, _Mapping]]] = ..., purged_tables: _Optional[_Iterable[int]] = ..., splits: _Optional[_Iterable[_Union[_catalog_pb2.SetSplit, _Mapping]]] = ..., wanted_splits: _Optional[_Iterable[_Union[_catalog_pb2.SplitPartition, _Mapping]]] = ..., machine_id: _Optional[str] = ..., cpu_percent: _Optional[int] = ..., led: _Optional[_Iterable[_Union[LedPartition, _Mapping]]] = ..., disk: _Optional[_Union[DiskReport, _Mapping]] = ..., is_relayed: bool = ..., purge_round: _Optional[float] = ...) -> None: ...
 
 class DiskReport(_message.Message):
     __slots__ = ("node_id", "file_system", "shortage")
@@ -991,14 +993,16 @@ class EncryptionProgress(_message.Message):
     def __init__(self, table_id: _Optional[int] = ..., partition: _Optional[int] = ...) -> None: ...
 
 class NodeReportReply(_message.Message):
-    __slots__ = ("accepted", "catalog", "disks")
+    __slots__ = ("accepted", "catalog", "disks", "purge_round")
     ACCEPTED_FIELD_NUMBER: _ClassVar[int]
     CATALOG_FIELD_NUMBER: _ClassVar[int]
     DISKS_FIELD_NUMBER: _ClassVar[int]
+    PURGE_ROUND_FIELD_NUMBER: _ClassVar[int]
     accepted: bool
     catalog: _catalog_pb2.Catalog
     disks: _containers.RepeatedCompositeFieldContainer[DiskReport]
-    def __init__(self, accepted: bool = ..., catalog: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ..., disks: _Optional[_Iterable[_Union[DiskReport, _Mapping]]] = ...) -> None: ...
+    purge_round: float
+    def __init__(self, accepted: bool = ..., catalog: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ..., disks: _Optional[_Iterable[_Union[DiskReport, _Mapping]]] = ..., purge_round: _Optional[float] = ...) -> None: ...
 
 class SweepRequest(_message.Message):
     __slots__ = ("partitions",)

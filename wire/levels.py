@@ -87,6 +87,8 @@ TRANSFER_CHECK_LEVEL = 12
 SPLIT_QUERY_LEVEL = 12
 # A parent that repeats a split keeps a child that has survived (CHILD_QUERY to CHILD_MISSING, and Split.child_exists).
 CHILD_QUERY_LEVEL = 12
+# Nodes confirm their purges in a second round before a table counts as encrypted (NodeReport.purge_round).
+PURGE_ROUNDS_LEVEL = 12
 
 # The level that each CatalogCommand requires. An older catalog replica would ignore an unknown command and diverge.
 # `set_level` requires none, because it is proposed only when every process supports the new level.

@@ -52,21 +52,19 @@ class ReportSender:
         self._last_leader = ""
         self._searches = 0
 
-    async def send(self, report: data_pb2.NodeReport) -> bool:
-        """Send a report. Returns True if the catalog's leader accepted it, which means this node's catalog is
-        current.
-        """
+    async def send(self, report: data_pb2.NodeReport) -> data_pb2.NodeReportReply | None:
+        """Send a report. Returns the reply if the catalog's leader accepted it, so this node's catalog is current."""
         addresses = self._host.directory.unlisted | self._host.directory.peers
         for address in [address for address in self._channels if address not in addresses.values()]:
             self._streams.pop(address, None)
             await self._channels.pop(address).close()
         for node_id in self._candidates(list(addresses)):
-            if await self._send_to(node_id, addresses[node_id], report):
+            if (reply := await self._send_to(node_id, addresses[node_id], report)) is not None:
                 self._last_leader = node_id
-                return True
+                return reply
         self._last_leader = ""
         self._searches += 1
-        return False
+        return None
 
     def _candidates(self, known: list[str]) -> list[str]:
         """Return the nodes to try as the catalog's leader: first the likely ones, then one of the remaining nodes.
@@ -95,7 +93,9 @@ class ReportSender:
         )
         return call
 
-    async def _send_to(self, node_id: str, address: str, report: data_pb2.NodeReport) -> bool:
+    async def _send_to(
+        self, node_id: str, address: str, report: data_pb2.NodeReport
+    ) -> data_pb2.NodeReportReply | None:
         call: Call
         if node_id in self._detours.via:
             call = self._relayed.setdefault(node_id, _report_stream(DetourChannel(self._detours, node_id)))
@@ -107,14 +107,14 @@ class ReportSender:
             reply: data_pb2.NodeReportReply = await call(report, timeout=_CALL_TIMEOUT_S)
         except BROKEN:
             self._detours.suspect(node_id)
-            return False
+            return None
         if reply.HasField("catalog"):
             if self._host.settings.cluster_id not in ("", reply.catalog.cluster_id):
-                return False
+                return None
             self._host.take_remote_catalog(reply.catalog)
         if reply.accepted:
             self._host.space.update_peers(reply.disks)
-        return reply.accepted
+        return reply if reply.accepted else None
 
     async def close(self) -> None:
         for channel in self._channels.values():

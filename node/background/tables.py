@@ -93,6 +93,7 @@ class TableDaemon:
         self._retired_dropped_at = -math.inf
         self._reported = data_pb2.NodeReport()
         self._reported_at = -REPORT_INTERVAL_S
+        self._purge_round = 0.0
         # When this node's catalog was last known to be current: the send time of the last accepted report.
         self.confirmed_at = -math.inf
         # The last catalog version with a non-routine change (`is_routine`), and that catalog without its tables.
@@ -231,7 +232,7 @@ class TableDaemon:
     def _own_report(self) -> data_pb2.NodeReport:
         host = self._host
         report = data_pb2.NodeReport(node_id=host.settings.node_id, catalog_version=host.catalog_version, level=LEVEL)
-        report.cluster_id = host.settings.cluster_id
+        report.cluster_id, report.purge_round = host.settings.cluster_id, self._purge_round
         for session in host.sessions:
             report.routers.add(
                 router_id=session.router_id, catalog_version=session.catalog_version, level=session.level
@@ -291,8 +292,11 @@ class TableDaemon:
 
     async def _report(self, report: data_pb2.NodeReport) -> None:
         self._reported, self._reported_at = report, self._clock.monotonic()
-        if self.take_report(report).accepted or await self._sender.send(report):
-            self.confirmed_at = self._reported_at
+        own_reply = self.take_report(report)
+        if (reply := own_reply if own_reply.accepted else await self._sender.send(report)) is not None:
+            self.confirmed_at, self._purge_round = self._reported_at, reply.purge_round
+            if reply.purge_round not in (0.0, report.purge_round):
+                self.changed()
 
     # ------------------------------------------------------------------ on the catalog's leader
     def take_report(self, report: data_pb2.NodeReport) -> data_pb2.NodeReportReply:
@@ -300,7 +304,7 @@ class TableDaemon:
         if report.cluster_id not in ("", self._host.settings.cluster_id):
             # The sender belongs to another cluster, in which a node used to have this node's address.
             return data_pb2.NodeReportReply()
-        reply = data_pb2.NodeReportReply(accepted=self._leads_catalog())
+        reply = data_pb2.NodeReportReply(accepted=self._leads_catalog(), purge_round=self._coordinator.purge_round)
         catalog = self._host.catalog
         if catalog is not None and catalog.version > report.catalog_version:
             reply.catalog.CopyFrom(catalog)

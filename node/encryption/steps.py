@@ -14,6 +14,7 @@ from topology.catalog import encryption
 from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2 as pb
 from wire import data_pb2, log_pb2
+from wire.levels import PURGE_ROUNDS_LEVEL
 
 # A node that has not confirmed the root key after this long is taken to be down, and is not waited for.
 CONFIRM_WAIT_S: Final = 2.0
@@ -50,6 +51,9 @@ class EncryptionCoordinator:
         self._request = ("", 0.0, 0)
         # By table id and revision: the catalog version and time at which this leader first saw its indexes replaced.
         self._swaps: dict[tuple[int, int], tuple[int, float]] = {}
+        # The tables that all nodes have purged, and the start time of the round in which they confirm that, or 0.
+        self._purged: set[int] = set()
+        self.purge_round = 0.0
 
     def entries(
         self,
@@ -63,7 +67,7 @@ class EncryptionCoordinator:
         entries = list(self._confirmation(catalog, reports, now))
         swaps, self._swaps = self._swaps, {}
         started = {(one.table_id, one.partition) for report in reports for one in report.encrypting}
-        purged = {(table_id, report.node_id) for report in reports for table_id in report.purged_tables}
+        purged = self._confirmed_purges(catalog, reports, now)
         for table in filter(encryption.is_encrypting, tables):
             if encryption.has_replaced_indexes(table):
                 step = (table.table_id, table.revision)
@@ -74,6 +78,22 @@ class EncryptionCoordinator:
                 advance = pb.AdvanceEncryption(table_id=table.table_id, if_revision=table.revision)
                 entries.append(log_pb2.LogEntry(catalog_commands=[pb.CatalogCommand(advance_encryption=advance)]))
         return entries
+
+    def _confirmed_purges(self, catalog: pb.Catalog, reports: list[data_pb2.NodeReport], now: float) -> set[int]:
+        """Return the tables that every node has reported as purged, and again after all the others had.
+
+        Until the last node has truncated its logs, a node that has already reported can get a new replica that replays
+        plaintext. Even a node that is down or holds no replica may still have plaintext in its files.
+        """
+        by_node = {report.node_id: report for report in reports}
+        latest = [by_node.get(node.id, data_pb2.NodeReport()) for node in catalog.nodes]
+        purged = set.intersection(*(set(report.purged_tables) for report in latest)) if latest else set()
+        if catalog.level < PURGE_ROUNDS_LEVEL:
+            return purged
+        if not purged or purged - self._purged:
+            self.purge_round = now if purged else 0.0
+        self._purged = purged
+        return purged if all(report.purge_round == self.purge_round for report in latest) else set()
 
     def _confirmation(
         self, catalog: pb.Catalog, reports: list[data_pb2.NodeReport], now: float
@@ -98,13 +118,10 @@ class EncryptionCoordinator:
             yield log_pb2.LogEntry(version=ENCRYPTION_ENTRY_VERSION, catalog_commands=commands)
 
 
-def _is_ready(
-    catalog: pb.Catalog, table: pb.Table, started: set[tuple[int, int]], purged: set[tuple[int, str]]
-) -> bool:
+def _is_ready(catalog: pb.Catalog, table: pb.Table, started: set[tuple[int, int]], purged: set[int]) -> bool:
     if table.encryption == pb.ENCRYPTION_STARTING:
         return all((table.table_id, one.id) in started or one.id == CATALOG_PARTITION for one in catalog.partitions)
     if table.encryption == pb.ENCRYPTION_REINDEXING:
         return encryption.can_reindex(table)
-    # Even a node that is down or holds no replica may still have plaintext in its files.
-    is_purged = all((table.table_id, node.id) in purged for node in catalog.nodes)
+    is_purged = table.table_id in purged
     return is_purged and encryption.can_finish(table) and not encryption.awaits_hot_keys(table, catalog.tables)

@@ -14,6 +14,7 @@ from topology.catalog.tables import CAPACITY_TABLE, SYSTEM_REGION, tables_of
 from topology.settings.cluster import load_settings
 from wire import catalog_pb2 as pb
 from wire import data_pb2
+from wire.levels import PURGE_ROUNDS_LEVEL
 
 pytestmark = pytest.mark.unit
 
@@ -175,12 +176,29 @@ def test_a_table_can_be_deleted_while_its_indexes_are_copied():
 
 def test_a_table_is_encrypted_only_when_every_node_has_purged_it():
     leader = Leader()
-    catalog = leader.state.catalog
+    catalog = pb.Catalog(nodes=leader.state.catalog.nodes, level=PURGE_ROUNDS_LEVEL - 1)
     table = pb.Table(table_id=1, state=pb.TABLE_ACTIVE, encryption=pb.ENCRYPTION_PURGING)
     reports = [data_pb2.NodeReport(node_id=node, purged_tables=[1]) for node in NODES]
     assert not leader.coordinator.entries(catalog, [table], reports[:2], 0, 0.0)
     assert not leader.coordinator.entries(catalog, [table], [*reports[:2], data_pb2.NodeReport(node_id="n3")], 0, 0.0)
     assert leader.coordinator.entries(catalog, [table], reports, 0, 0.0)
+
+
+def test_a_purge_counts_only_if_its_node_confirms_it_after_all_nodes_have_purged():
+    """Found by simulation: after its report, a node got a new replica from a log that still had plaintext."""
+    leader = Leader()
+    leader.create()
+    leader.apply(activate_table=pb.ActivateTable(table_id=1))
+    leader.start(encrypts_all=True)
+    leader.marked(1, 2)
+    leader.decide()
+    assert leader.table.encryption == pb.ENCRYPTION_PURGING
+    assert not leader.decide(purged_tables=[1], after_s=1.0)
+    first_round = leader.coordinator.purge_round
+    assert not leader.decide(purged_tables=[1], purge_round=first_round, lacking=["n3"], after_s=1.0)
+    assert not leader.decide(purged_tables=[1], purge_round=first_round, after_s=1.0), "n3 has purged again since"
+    leader.decide(purged_tables=[1], purge_round=leader.coordinator.purge_round, after_s=1.0)
+    assert leader.table.encryption == pb.ENCRYPTED
 
 
 def test_a_table_is_encrypted_only_after_its_recorded_hot_keys():
