@@ -363,7 +363,7 @@ class Faults:
             return
         machine = self._machines.get(nodes[0])
         if machine is not None and machine.process is not None:
-            machine.process.post(machine.process.drain_and_stop)
+            machine.process.restart_gracefully()
         self._world.at(self._seconds(*ROLLING_INTERVAL_S), lambda: self._restart_next(nodes[1:]))
 
     def _lose_disk(self) -> None:

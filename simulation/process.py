@@ -73,6 +73,7 @@ class Process(Incarnation):
         super().__init__(machine.node_id, machine.world, randomness, machine.clock)
         self.node_id: str = machine.node_id
         self.machine = machine
+        self.is_restarting = False
         self.accepted_epochs: dict[str, int] = {}
         # The peers to which this process has a link, connected or not.
         self.dialled: set[str] = set()
@@ -149,6 +150,10 @@ class Process(Incarnation):
         self.machine.network.follow_directory(self)
         if self.host.directory.is_removed:
             self.later(0.0, self.drain_and_stop)
+
+    def restart_gracefully(self) -> None:
+        self.is_restarting = True
+        self.post(self.drain_and_stop)
 
     def drain_and_stop(self) -> None:
         """Transfer all leaderships and exit, as on SIGTERM. The process restarts unless the node was removed."""

@@ -16,11 +16,11 @@ from simulation.cluster import Cluster
 from simulation.disks.contents import DiskContents
 from simulation.disks.recoverable import Disks, groups_on, memberships_on
 from simulation.network import HELLO_TIMEOUT_S, NOTICED_LATE_S
-from simulation.process import DRAIN_S, Machine
+from simulation.process import DRAIN_S, RESTART_S, Machine
 from simulation.transactions import leaders_of
 
-# Finishing a drain, and detecting and replacing a broken stream, take this long in the simulated environment.
-_RECONNECT_BOUND_S = DRAIN_S + NOTICED_LATE_S[1] + HELLO_TIMEOUT_S + 1.0
+# Finishing a restart, and detecting and replacing a broken stream, take this long in the simulated environment.
+_RECONNECT_BOUND_S = DRAIN_S + RESTART_S[1][1] + NOTICED_LATE_S[1] + HELLO_TIMEOUT_S + 1.0
 # These three are scaled by `Knobs.pace`. Once the healed machines are connected, every group must serve within the
 # first bound. From then on, it may go without writes and strong reads only for the second.
 _FIRST_SERVED_BOUND_S = 4.0
@@ -57,7 +57,7 @@ def _missing_link(cluster: Cluster, faulty: list[Machine]) -> str:
     """Describe a healed machine that is not running yet, or that has no working stream to another one."""
     healed = {name: machine.process for name, machine in cluster.machines.items() if machine not in faulty}
     for name, process in healed.items():
-        if process is None:
+        if process is None or process.is_restarting:
             return f"{name} does not start"
         for peer in sorted(process.host.directory.peers.keys() & healed.keys()):
             if not cluster.network.is_working(name, peer):

@@ -154,7 +154,7 @@ def test_a_stopping_leader_skips_a_follower_whose_messages_are_lost(start: Start
     for peer in (leader, other):
         cluster.network.silence(silent, peer)
     process = cluster.machines[leader].process
-    process.post(process.drain_and_stop)
+    process.restart_gracefully()
     cluster.run_for(0.02)
     assert group_on(cluster, silent, PARENT).term <= group_on(cluster, other, PARENT).term
     assert group_on(cluster, other, PARENT).is_leader
@@ -326,6 +326,16 @@ def test_a_voter_whose_parent_is_cut_waits_for_the_split(start: StartCluster) ->
 
 
 # ---------------------------------------------------------------------------------------------- the check itself
+@pytest.mark.fast
+def test_the_check_of_a_healed_majority_begins_after_a_restart_that_is_in_progress(start: StartCluster) -> None:
+    """Found by simulation: a node exited after the faults had ended, so two of three replicas were down."""
+    cluster = start(machines=3, partitions=1)
+    machine, crashes_when_probed = cluster.machines["n1"], []
+    machine.process.restart_gracefully()
+    check_service(cluster, [], lambda _bound_s: crashes_when_probed.append(machine.crashes), steady_s=0.0)
+    assert crashes_when_probed == [1]
+
+
 @pytest.mark.fast
 def test_the_check_of_a_healed_majority_counts_terms(start: StartCluster) -> None:
     cluster = start(machines=3, partitions=1)
