@@ -1,8 +1,8 @@
-"""The members of a group, and the changes that are allowed (Raft dissertation, Ongaro 2014, sections 4.1 to 4.2.1).
+"""The members of a group, and the changes that are allowed (Raft dissertation, Ongaro 2014, sections 4.1 to 4.3).
 
 A membership is a log entry, and takes effect as soon as it is in a log, committed or not (docs/decisions/0013).
 
-Invariant: consecutive memberships differ by at most one voter, so that any two of their majorities overlap.
+Invariant: consecutive memberships differ by at most one voter, and any two of their quorums overlap.
 """
 
 from __future__ import annotations
@@ -10,7 +10,9 @@ from __future__ import annotations
 import enum
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
+from itertools import combinations
 
+from topology.base.quorum import is_quorum
 from wire import replication_pb2
 
 # A leader commits only on a follower's acknowledgement, so it needs at least one other voter.
@@ -27,6 +29,8 @@ class ChangeKind(enum.Enum):
 class MembershipChange:
     kind: ChangeKind
     node_id: str
+    # In a promotion: the voter with which the new voter shares a vote, until one of them is removed.
+    replaces: str = ""
 
 
 class Refusal(enum.StrEnum):
@@ -37,6 +41,8 @@ class Refusal(enum.StrEnum):
     IS_MEMBER = "the node is already a member"
     NOT_LEARNER = "the node is not a learner"
     NOT_MEMBER = "the node is not a member"
+    NOT_VOTER = "the node that it replaces is not a voter"
+    PAIR_PENDING = "the old or the new voter of the move in progress must be removed first"
     IS_LEADER = "the node is the leader; transfer the leadership first"
     BEHIND = "the node has not caught up, is being rebuilt or is unreachable"
     TOO_FEW = f"a group needs at least {VOTERS_MIN} voters"
@@ -50,19 +56,33 @@ class Membership:
     voters: tuple[str, ...] = ()
     learners: tuple[str, ...] = ()
     index: int = 0
+    # In a joint membership: the old and the new voter of a move, in that order. Both are in `voters`.
+    pair: tuple[str, ...] = ()
 
     @property
     def members(self) -> tuple[str, ...]:
         return tuple(sorted(self.voters + self.learners))
 
-    @property
-    def majority(self) -> int:
-        return len(self.voters) // 2 + 1
+    def is_quorum(self, nodes: Iterable[str]) -> bool:
+        return is_quorum(nodes, self.voters, self.pair)
+
+    def quorums_with(self, node_id: str) -> list[tuple[str, ...]]:
+        """Return every minimal set of other voters that forms a quorum together with `node_id`."""
+        others = [voter for voter in self.voters if voter != node_id]
+        found: list[tuple[str, ...]] = []
+        for size in range(len(others) + 1):
+            for peers in combinations(others, size):
+                if self.is_quorum((node_id, *peers)) and not any(set(smaller).issubset(peers) for smaller in found):
+                    found.append(peers)
+        return found
 
     def after(self, change: MembershipChange) -> Membership | Refusal:
         """Return the membership that results from `change`, with index 0, or the reason why it is not allowed."""
         node_id = change.node_id
         voters, learners = set(self.voters), set(self.learners)
+        pair: tuple[str, ...] = ()
+        if self.pair and not (change.kind is ChangeKind.REMOVE and node_id in self.pair):
+            return Refusal.PAIR_PENDING
         if change.kind is ChangeKind.ADD_LEARNER:
             if node_id in voters or node_id in learners:
                 return Refusal.IS_MEMBER
@@ -70,6 +90,10 @@ class Membership:
         elif change.kind is ChangeKind.PROMOTE:
             if node_id not in learners:
                 return Refusal.NOT_LEARNER
+            if change.replaces:
+                if change.replaces not in voters:
+                    return Refusal.NOT_VOTER
+                pair = (change.replaces, node_id)
             learners.remove(node_id)
             voters.add(node_id)
         else:
@@ -79,7 +103,7 @@ class Membership:
                 return Refusal.TOO_FEW
             voters.discard(node_id)
             learners.discard(node_id)
-        return Membership(tuple(sorted(voters)), tuple(sorted(learners)))
+        return Membership(tuple(sorted(voters)), tuple(sorted(learners)), pair=pair)
 
     def at(self, index: int) -> Membership:
         return replace(self, index=index)
@@ -91,11 +115,13 @@ def first_membership(voters: Iterable[str]) -> Membership:
 
 
 def to_wire(membership: Membership) -> replication_pb2.Membership:
-    return replication_pb2.Membership(voters=membership.voters, learners=membership.learners, index=membership.index)
+    return replication_pb2.Membership(
+        voters=membership.voters, learners=membership.learners, index=membership.index, pair=membership.pair
+    )
 
 
 def from_wire(source: replication_pb2.Membership) -> Membership:
-    return Membership(tuple(source.voters), tuple(source.learners), source.index)
+    return Membership(tuple(source.voters), tuple(source.learners), source.index, tuple(source.pair))
 
 
 def to_entry(membership: Membership) -> bytes:

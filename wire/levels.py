@@ -89,6 +89,8 @@ SPLIT_QUERY_LEVEL = 12
 CHILD_QUERY_LEVEL = 12
 # Nodes confirm their purges in a second round before a table counts as encrypted (NodeReport.purge_round).
 PURGE_ROUNDS_LEVEL = 12
+# During a move, the old and the new voter share one vote (Membership.pair).
+JOINT_MOVES_LEVEL = 12
 
 # The level that each CatalogCommand requires. An older catalog replica would ignore an unknown command and diverge.
 # `set_level` requires none, because it is proposed only when every process supports the new level.

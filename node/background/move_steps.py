@@ -6,12 +6,18 @@ where the old one stopped, and the same steps clean up after an abandoned move.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container
+from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass
+from types import MappingProxyType
+from typing import Final
 
 from replication.membership import ChangeKind, Membership, MembershipChange
+from topology.placement.assignment import REPLICAS
 from topology.placement.moves import find, wanted_replicas, yields_to_split
 from wire import catalog_pb2, data_pb2
+from wire.levels import JOINT_MOVES_LEVEL
+
+_NO_ZONES: Final[Mapping[str, str]] = MappingProxyType({})
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +37,13 @@ class Wait:
 Step = MembershipChange | TransferLeadership | Wait
 
 
+def zones_for_moves(catalog: catalog_pb2.Catalog | None) -> Mapping[str, str]:
+    """Return the AZ of each node. The result is empty until every node supports joint memberships."""
+    if catalog is None or catalog.level < JOINT_MOVES_LEVEL:
+        return _NO_ZONES
+    return {node.id: node.az for node in catalog.nodes}
+
+
 def next_step(
     membership: Membership,
     partition: catalog_pb2.Partition,
@@ -38,27 +51,28 @@ def next_step(
     is_caught_up: Callable[[str], bool],
     lost: Container[str] = (),
     is_rebuilding: Callable[[str], bool] = lambda _: False,
+    zones: Mapping[str, str] = _NO_ZONES,
 ) -> Step | None:
     """Return the leader's next step, or None if the members already match the catalog.
 
-    There is never more than one extra voter, because a fourth voter already raises the quorum to three. Among the
-    departing voters, a lagging voter is removed first, because it makes a quorum harder to reach.
+    Voters are replaced one at a time. A new voter shares a vote with the voter in its AZ, or else with any departing
+    voter, until one of the two is removed. So no AZ has two votes. Without `zones`, it gets a vote of its own.
 
-    A `lost` voter is removed just before the learner that replaces it is promoted. Otherwise every quorum of the four
-    voters would need the new voter. The lost voter is removed earlier if the learner `is_rebuilding`, because a rebuild
-    needs the confirmation of every voter (replication.log.marks).
+    A `lost` voter is removed just before the learner that replaces it is promoted, because rebuilds and recoveries need
+    every voter (docs/decisions/0012). For the same reason, it is removed earlier if the learner `is_rebuilding`.
     """
     wanted = wanted_replicas(partition)
     voters, learners = membership.voters, membership.learners
     if yields_to_split(partition) and set(voters) == set(partition.replicas):
         # A group with a learner cannot split.
         wanted = tuple(partition.replicas)
+    # A lagging voter leaves first, because it makes a quorum harder to reach.
     leaving = sorted(set(voters) - set(wanted), key=lambda node: (is_caught_up(node), node))
     unwanted = [node for node in learners if node not in wanted]
-    if unwanted:
+    if unwanted and not membership.pair:
         return MembershipChange(ChangeKind.REMOVE, unwanted[0])
-    if len(voters) > len(wanted):
-        others = [node for node in leaving if node != leader]
+    if membership.pair or len(voters) > len(wanted):
+        others = [node for node in _removable(membership, leaving, zones) if node != leader]
         if others:
             return MembershipChange(ChangeKind.REMOVE, others[0])
         return TransferLeadership(_next_leaders(partition, membership, leader, is_caught_up))
@@ -67,11 +81,29 @@ def next_step(
         gone = [node for node in leaving if node in lost and node != leader and not is_caught_up(node)]
         if gone and len(voters) == len(wanted) and (ready or is_rebuilding(learners[0])):
             return MembershipChange(ChangeKind.REMOVE, gone[0])
-        return MembershipChange(ChangeKind.PROMOTE, ready[0]) if ready else Wait(learners[0])
+        if not ready:
+            return Wait(learners[0])
+        is_replacement = bool(zones) and len(voters) == len(wanted)
+        replaced = _in_shared_zone(leaving, (*voters, ready[0]), zones)[0] if is_replacement else ""
+        return MembershipChange(ChangeKind.PROMOTE, ready[0], replaced)
     missing = [node for node in wanted if node not in voters]
     if missing:
         return MembershipChange(ChangeKind.ADD_LEARNER, missing[0])
     return None
+
+
+def _removable(membership: Membership, leaving: list[str], zones: Mapping[str, str]) -> list[str]:
+    """Return the voters that may be removed next from a membership with an extra voter."""
+    if membership.pair:
+        # If the target has changed and now includes both, one must still be removed. It is added again later.
+        return [node for node in leaving if node in membership.pair] or list(reversed(membership.pair))
+    return _in_shared_zone(leaving, membership.voters, zones)
+
+
+def _in_shared_zone(leaving: list[str], voters: tuple[str, ...], zones: Mapping[str, str]) -> list[str]:
+    """Return the `leaving` voters that share their AZ with another voter. If there are none, return them all."""
+    used = [zones[node] for node in voters if node in zones]
+    return [node for node in leaving if node in zones and used.count(zones[node]) > 1] or leaving
 
 
 def _next_leaders(
@@ -90,7 +122,7 @@ def settled(
 ) -> data_pb2.SettledReplicas | None:
     """Return the replica set to report to the catalog, if it is committed, matches the target and is not recorded yet.
 
-    Intermediate memberships are never reported: routers should read only from replicas that stay, and a replica that
+    Intermediate memberships are not reported: routers should read only from replicas that stay, and a replica that
     the catalog no longer lists may be deleted permanently.
     """
     if not is_committed or membership.learners or membership.index <= partition.generation:
@@ -98,6 +130,23 @@ def settled(
     if set(membership.voters) != set(wanted_replicas(partition)):
         return None
     return data_pb2.SettledReplicas(partition=partition.id, replicas=membership.voters, generation=membership.index)
+
+
+def moving_back(
+    membership: Membership, partition: catalog_pb2.Partition, zones: Mapping[str, str]
+) -> data_pb2.SettledReplicas | None:
+    """Return the voters to report if one of the catalog's replicas is only a learner in the committed `membership`.
+
+    That happens when a move is cancelled after the old voter was removed. The catalog then records the way back as a
+    move, which can be cancelled in turn if the old voter's AZ is down.
+    """
+    # Report the membership just before the learner was added. Otherwise its node could take the report for its removal.
+    voters, generation = membership.voters, membership.index - 1
+    if set(membership.learners).isdisjoint(partition.replicas) or generation <= partition.generation:
+        return None
+    if not len(voters) == len({zones[node] for node in voters if node in zones}) == REPLICAS:
+        return None
+    return data_pb2.SettledReplicas(partition=partition.id, replicas=voters, generation=generation)
 
 
 def missing_from_catalog(known: Membership, partition: catalog_pb2.Partition) -> data_pb2.SettledReplicas | None:

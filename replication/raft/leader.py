@@ -271,7 +271,7 @@ class Leader:
             node in healthy and followers[node].may_be_promoted(membership.index, self._journal.last_index)
         ):
             return Refusal.BEHIND
-        if 1 + len(healthy.intersection(changed.voters)) < changed.majority:
+        if not changed.is_quorum((self._parts.self_id, *healthy)):
             return Refusal.NO_MAJORITY
         return changed
 

@@ -4,14 +4,15 @@ If disks ignore syncs, one power failure can leave no intact majority. Under the
 then stall forever, although nearly all of its data is still there.
 
 Invariant: a recovery starts only if every voter has reported, the intact voters cannot hold an ordinary election, and a
-majority still has a log. The recovery uses the newest log, which contains everything that survived.
+quorum still has a log. The recovery uses the newest log, which contains everything that survived.
 """
 
 from __future__ import annotations
 
 import enum
-from collections.abc import Collection
 from dataclasses import dataclass
+
+from replication.membership import Membership
 
 
 class LogCondition(enum.IntEnum):
@@ -33,20 +34,20 @@ class VoterReport:
 
 
 def successor(
-    reports: dict[str, VoterReport], voters: Collection[str], voters_since: tuple[int, int] = (0, 0)
+    reports: dict[str, VoterReport], membership: Membership, voters_since: tuple[int, int] = (0, 0)
 ) -> str | None:
     """Return the voter that should lead a recovery, or None if a recovery is impossible or unnecessary.
 
-    `voters_since` is the term and the index of the log entry that made `voters` the group's voters.
+    `voters_since` is the term and the index of the log entry that contains `membership`.
     """
+    voters = membership.voters
     if not voters or not reports.keys() >= set(voters):
         return None
-    majority = len(voters) // 2 + 1
     with_log = [voter for voter in voters if reports[voter].condition is not LogCondition.DISK_LOST]
     intact = [voter for voter in with_log if reports[voter].condition is LogCondition.INTACT]
-    # If all intact voters lack the entry at `voters_since`, they use an older membership and may have no majority.
-    can_elect = len(intact) >= majority and any(reports[voter].position >= voters_since for voter in intact)
-    if can_elect or len(with_log) < majority:
+    # If all intact voters lack the entry at `voters_since`, they use an older membership and may have no quorum.
+    can_elect = membership.is_quorum(intact) and any(reports[voter].position >= voters_since for voter in intact)
+    if can_elect or not membership.is_quorum(with_log):
         return None
     # Include voters that lost their disk: such a voter may since have copied the newest log, and would then reject
     # every other candidate. Ties go to the lowest id, because two simultaneous candidates would both fail.

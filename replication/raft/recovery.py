@@ -121,7 +121,7 @@ class Recovery:
         reports[peer] = VoterReport(response.term, position, LogCondition(response.log_condition))
         if not self._is_survey_complete():
             return False
-        is_chosen = successor(reports, self._members.membership.voters, self._voters_since()) == self._parts.self_id
+        is_chosen = successor(reports, self._members.membership, self._voters_since()) == self._parts.self_id
         is_best = not self._has_better_candidate(journal.highest_position)
         return is_chosen and is_best and journal.covers_previous_replica
 

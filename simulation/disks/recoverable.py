@@ -11,6 +11,7 @@ from replication.log.group_records import read_known_membership
 from replication.membership import Membership
 from replication.raft.log_survey import LogCondition
 from simulation.disks.contents import DiskContents
+from simulation.safety.quorums import has_majorities
 
 Disks = Mapping[str, DiskContents]
 
@@ -19,14 +20,17 @@ def groups_on(disks: Disks) -> list[int]:
     return sorted({group_id for disk in disks.values() for group_id in disk.logs})
 
 
+def intact_nodes(disks: Disks, group_id: int) -> set[str]:
+    return {name for name, disk in disks.items() if disk.condition(group_id) is LogCondition.INTACT}
+
+
 def can_recover(disks: Disks, group_id: int, membership: Membership) -> bool:
     """Whether a majority of the voters is intact, or else all voters are present and a majority still has a log."""
-    conditions = [disks[voter].condition(group_id) for voter in membership.voters if voter in disks]
-    if conditions.count(LogCondition.INTACT) >= membership.majority:
+    if has_majorities(intact_nodes(disks, group_id), membership):
         return True
     needed = membership.members if len(membership.voters) == 2 else membership.voters
-    with_log = len(conditions) - conditions.count(LogCondition.DISK_LOST)
-    return all(node_id in disks for node_id in needed) and with_log >= membership.majority
+    with_log = (name for name, disk in disks.items() if disk.condition(group_id) is not LogCondition.DISK_LOST)
+    return all(node_id in disks for node_id in needed) and has_majorities(with_log, membership)
 
 
 def memberships_on(disks: Disks, group_id: int) -> Iterator[Membership]:
@@ -82,8 +86,6 @@ def may_stop(disks: Disks, group_id: int) -> bool:
     membership = known if known.index > newest.last_index else newest.membership
     # The group is blocked if only a former member has the most recent entries.
     best = [node_id for node_id, log in logs.items() if log.ends_with(newest.last_index, newest.last_term)]
-    conditions = [disks[one].condition(group_id) for one in membership.voters if one in disks]
-    is_newest_on_non_voter = (
-        set(best).isdisjoint(membership.voters) and conditions.count(LogCondition.INTACT) < membership.majority
-    )
+    can_elect = has_majorities(intact_nodes(disks, group_id), membership)
+    is_newest_on_non_voter = set(best).isdisjoint(membership.voters) and not can_elect
     return is_newest_on_non_voter or not can_recover(disks, group_id, membership)

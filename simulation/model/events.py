@@ -1,9 +1,10 @@
-"""Generates all steps from a state: those of its groups, and external events (moves, lease expiry, disk failures)."""
+"""Generates all steps from a state: those of its groups, and external events (moves, lease expiry, failures)."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import cache
+from itertools import product
 
 from simulation.model.rules import Rules, known_membership
 from simulation.model.state import (
@@ -15,6 +16,7 @@ from simulation.model.state import (
     NODES,
     PARENT,
     TAIL_LOST,
+    ZONES,
     Log,
     Replica,
     State,
@@ -32,7 +34,8 @@ def steps_from(state: State, rules: Rules) -> Iterator[Step]:
         GroupSteps(state, group, rules) for group in ((PARENT, CHILD) if state.catalog.child_replicas else (PARENT,))
     ]
     # This restriction prunes most states: after the last fault, followers catch up first and in a fixed order.
-    for group in () if state.left.losses or state.left.cuts or state.left.leader_changes else groups:
+    left = state.left
+    for group in () if left.losses or left.cuts or left.leader_changes or left.outages else groups:
         if steps := group.catch_up():
             yield from steps
             return
@@ -45,12 +48,28 @@ def steps_from(state: State, rules: Rules) -> Iterator[Step]:
         wanted = MOVED if state.catalog.wanted == FOUNDERS else FOUNDERS
         after = state.spend("moves")._replace(catalog=state.catalog._replace(wanted=wanted))
         yield Step(f"catalog: the parent must move to {', '.join(wanted)}", after, True)
+    if state.left.upgrades:
+        after = state.spend("upgrades")._replace(catalog=state.catalog._replace(is_upgraded=True))
+        yield Step("catalog: the upgrade is finished", after, True)
+    yield from _outages(state)
     if state.left.losses or state.left.cuts:
         used = tuple(node for node in NODES if node in FOUNDERS or state.replica(PARENT, node) != Replica())
         for node in used if state.left.losses else ():
             yield Step(f"{node} loses its disk", _excuse_lost_entries(_lose_disk(state.spend("losses"), node)), True)
         if state.left.cuts:
             yield Step("the power fails", state.spend("cuts")._replace(undecided=used), True)
+
+
+def _outages(state: State) -> Iterator[Step]:
+    """Yield the failure of each AZ, or the cancellation of a move into the AZ that has failed."""
+    catalog = state.catalog
+    if set(catalog.wanted).difference(catalog.replicas).intersection(state.down):
+        yield Step("catalog: the move is cancelled", state._replace(catalog=catalog._replace(wanted=catalog.replicas)))
+    for zone in ZONES if state.left.outages else ():
+        after = state.spend("outages")._replace(down=zone)
+        for group, node in product((PARENT, CHILD), zone):
+            after = after.with_replica(group, node, after.replica(group, node)._replace(leads=False, commit=None))
+        yield Step(f"the AZ of {' and '.join(zone)} fails", after, True)
 
 
 def _with_disk(state: State, node: str, parent: Replica, child: Replica) -> State:

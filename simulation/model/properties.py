@@ -10,6 +10,7 @@ from simulation.disks.recoverable import may_stop
 from simulation.model.disk import GROUP_IDS, Disk
 from simulation.model.rules import Rules, known_membership
 from simulation.model.state import CHILD, EMPTY, GROUP_NAMES, INTACT, NODES, PARENT, Group, Replica, State
+from simulation.safety.quorums import has_majorities
 
 
 def violation_in(state: State, rules: Rules) -> str | None:
@@ -20,7 +21,7 @@ def violation_in(state: State, rules: Rules) -> str | None:
             return f"the {name} has had two leaders in term {group.terms[-1]}"
         if _has_lost_entry(group):
             return f"the {name} has lost a committed entry"
-    parent, child = _serving_leader(state.groups[PARENT]), _serving_leader(state.groups[CHILD])
+    parent, child = _serving_leader(state, PARENT), _serving_leader(state, CHILD)
     if parent and child and not parent.has_split:
         return "the parent and the child serve the same keys"
     return _too_few_rows(state) or _stale_lease(state, rules)
@@ -53,7 +54,7 @@ def _too_few_rows(state: State) -> str | None:
         will_create = child.log is None and not parent.has_split and parent.log and parent.log.contains(entry)
         if will_create or child.log not in (None, EMPTY) or child.mark is not INTACT:
             holders.append(node)
-    if len(holders) >= entry.membership.majority:
+    if has_majorities(holders, entry.membership):
         return None
     return f"the child's rows are only on {', '.join(holders) or 'no node'}"
 
@@ -68,20 +69,29 @@ def _stale_lease(state: State, rules: Rules) -> str | None:
     return None
 
 
-def _serving_leader(group: Group) -> Replica | None:
-    """Return the leader that has committed an entry in its term and is still followed by an intact majority."""
-    for leader in group.replicas:
+def _serving_leader(state: State, group: int) -> Replica | None:
+    """Return the leader that has committed an entry in its term and is still followed by an intact quorum."""
+    replicas = state.groups[group].replicas
+    for leader in replicas:
         if leader.log and leader.commit:
-            voters = (group.replicas[NODES.index(voter)] for voter in leader.log.membership.voters)
-            following = [one for one in voters if one.log and one.term == leader.term and one.mark is INTACT]
-            if len(following) >= leader.log.membership.majority:
+            following = (
+                node
+                for node, one in zip(NODES, replicas, strict=True)
+                if one.log and one.term == leader.term and one.mark is INTACT and node not in state.down
+            )
+            if has_majorities(following, leader.log.membership):
                 return leader
     return None
 
 
 def is_serving(state: State) -> bool:
-    parent = _serving_leader(state.groups[PARENT])
-    return parent is not None and (not parent.has_split or _serving_leader(state.groups[CHILD]) is not None)
+    """Whether all keys are served. If an AZ is down, any move must also have been finished or cancelled."""
+    parent, catalog = _serving_leader(state, PARENT), state.catalog
+    if parent is None or parent.log is None:
+        return False
+    if state.down and not parent.log.membership.members == catalog.replicas == catalog.wanted:
+        return False
+    return not parent.has_split or _serving_leader(state, CHILD) is not None
 
 
 @cache
@@ -90,7 +100,9 @@ def _disk(parent: Replica, child: Replica, known: Membership) -> Disk:
 
 
 def is_recoverable(state: State) -> bool:
-    """Whether docs/decisions/0012 guarantees that all groups recover from `state`."""
+    """Whether docs/decisions/0012 guarantees that all groups recover from `state`. An outage alone is no excuse."""
+    if state.down:
+        return all(replica.mark is INTACT for group in state.groups for replica in group.replicas)
     known = known_membership(state.catalog)
     # An empty log never adopts the catalog's voters, so a moved partition is blocked if no such voter has an entry.
     if known.index > 1 and all((state.replica(PARENT, node).log or EMPTY).before is None for node in known.voters):

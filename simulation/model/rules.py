@@ -5,8 +5,7 @@ Where that code expects a running node, it gets a stub with only the attributes 
 
 from __future__ import annotations
 
-import math
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import cache
 from types import SimpleNamespace as Stub
@@ -22,10 +21,10 @@ from replication.membership import Membership, first_membership
 from replication.messages import Kind, Message
 from replication.raft.log_survey import LogCondition, VoterReport, successor
 from replication.raft.progress import Progress
-from replication.raft.read_barrier import lease_end
 from simulation.model.disk import GROUP_IDS, Disk
-from simulation.model.state import CHILD, FOUNDERS, PARENT, Catalog, Log, Replica, first_log
+from simulation.model.state import CHILD, FOUNDERS, PARENT, ZONES, Catalog, Log, Replica, first_log
 from wire import catalog_pb2, log_pb2
+from wire.levels import JOINT_MOVES_LEVEL
 
 _PARENT_ID, _CHILD_ID = GROUP_IDS
 
@@ -45,7 +44,8 @@ def known_membership(catalog: Catalog, group: int = PARENT) -> Membership:
 
 @cache
 def _real_catalog(catalog: Catalog) -> catalog_pb2.Catalog:
-    real = catalog_pb2.Catalog()
+    real = catalog_pb2.Catalog(level=JOINT_MOVES_LEVEL if catalog.is_upgraded else JOINT_MOVES_LEVEL - 1)
+    real.nodes.extend(catalog_pb2.Node(id=node, az=zone[0]) for zone in ZONES for node in zone)
     target = catalog.wanted if catalog.wanted != catalog.replicas else ()
     real.partitions.add(id=_PARENT_ID, replicas=catalog.replicas, target_replicas=target, generation=catalog.generation)
     if catalog.child_replicas:
@@ -112,8 +112,12 @@ def may_delete(node: str, log: Log, catalog: Catalog, is_dismissed: bool, is_mar
 
 
 @cache
-def is_settled(log: Log, catalog: Catalog) -> bool:
-    return move_steps.settled(log.membership, _real_catalog(catalog).partitions[0], is_committed=True) is not None
+def reported_generation(log: Log, catalog: Catalog) -> int:
+    """Return the generation with which a leader reports its committed voters to the catalog, or 0 if it does not."""
+    real = _real_catalog(catalog)
+    report = move_steps.settled(log.membership, real.partitions[0], is_committed=True)
+    report = report or move_steps.moving_back(log.membership, real.partitions[0], move_steps.zones_for_moves(real))
+    return report.generation if report else 0
 
 
 @cache
@@ -189,16 +193,16 @@ def child_after_split(node: str, parent: Replica, child: Replica, entry: Log, sn
 
 
 def has_lease(leader: str, membership: Membership, promised: list[str]) -> bool:
-    echoes = [0.0 if voter in promised else -math.inf for voter in membership.voters if voter != leader]
-    return lease_end(echoes, membership.majority - 1, promised_s=1.0) > 0
+    return membership.is_quorum((leader, *promised))
 
 
 @dataclass(frozen=True, slots=True)
 class Rules:
     """The rules that tests replace with broken ones."""
 
+    is_quorum: Callable[[Membership, Iterable[str]], bool] = Membership.is_quorum
     candidacy: Callable[[str, Replica, Membership, bool], Candidacy] = candidacy
     votes_for: Callable[[str, Replica, Log, Kind], bool] = votes_for
-    successor: Callable[[dict[str, VoterReport], tuple[str, ...], tuple[int, int]], str | None] = successor
+    successor: Callable[[dict[str, VoterReport], Membership, tuple[int, int]], str | None] = successor
     child_after_split: Callable[[str, Replica, Replica, Log, Log | None], Replica] = child_after_split
     has_lease: Callable[[str, Membership, list[str]], bool] = has_lease

@@ -18,12 +18,15 @@ PAIRS = {
     "move+cut": [Bounds(moves=1, cuts=1)],
     "move+split": [Bounds(moves=1, splits=1, leader_changes=1)],
     "move+lease": [Bounds(moves=1, leases=1, leader_changes=1), Bounds(moves=2, leader_changes=1)],
+    "move+outage": [Bounds(moves=1, outages=1, leader_changes=1), Bounds(moves=2, outages=1)],
+    "move+upgrade": [Bounds(moves=2, upgrades=1, leader_changes=1), Bounds(moves=1, upgrades=1, losses=1)],
     "lost+cut": [Bounds(losses=1, cuts=1, leader_changes=1)],
     "lost+split": [Bounds(losses=1, splits=1, leader_changes=1)],
     "lost+lease": [Bounds(losses=1, leases=1, leader_changes=2)],
     "cut+split": [Bounds(cuts=1, splits=1)],
     "cut+lease": [Bounds(cuts=1, leases=1, leader_changes=1)],
     "split+lease": [Bounds(splits=1, leases=1, leader_changes=1)],
+    "split+outage": [Bounds(splits=1, outages=1, leader_changes=1), Bounds(splits=1, outages=1, moves=1)],
 }
 
 
@@ -63,6 +66,8 @@ def search(bounds: Bounds, rules: Rules, states_max: int = STATES_MAX) -> Search
         return SearchResult(len(states))
     first = next(number for number in stuck if not recoverable.isdisjoint(_leading_to([number], sources)))
     violation = "decision 0012 promises a recovery, but no steps lead to a state in which all keys are served"
+    if states[first].down:
+        violation = "with one AZ down, no steps lead to a state in which all keys are served and no move is pending"
     return SearchResult(len(states), _trace(violation, first, states, found_from, rules))
 
 

@@ -11,6 +11,7 @@ from replication.raft.log_survey import LogCondition
 
 NODES = ("a", "b", "c", "d")
 FOUNDERS, MOVED = ("a", "b", "c"), ("a", "b", "d")
+ZONES = (("a",), ("b",), ("c", "d"))
 PARENT, CHILD = 0, 1
 GROUP_NAMES = ("parent", "child")
 INTACT, TAIL_LOST, DISK_LOST = LogCondition.INTACT, LogCondition.TAIL_LOST, LogCondition.DISK_LOST
@@ -90,6 +91,7 @@ class Catalog(NamedTuple):
     wanted: tuple[str, ...] = FOUNDERS
     generation: int = 1
     child_replicas: tuple[str, ...] = ()
+    is_upgraded: bool = True  # whether the cluster's level allows joint memberships
 
 
 class Bounds(NamedTuple):
@@ -101,6 +103,8 @@ class Bounds(NamedTuple):
     splits: int = 0
     leases: int = 0  # a flag rather than a count: 1 enables leases
     leader_changes: int = 0  # a leader restarts, transfers leadership, or is deposed without noticing
+    outages: int = 0  # an AZ fails and never returns
+    upgrades: int = 0  # if 1, the cluster starts at a level without joint memberships
 
 
 class State(NamedTuple):
@@ -109,10 +113,11 @@ class State(NamedTuple):
     catalog: Catalog = Catalog()
     promises: frozenset[tuple[str, str]] = frozenset()  # (follower, leader): the parent's leases
     undecided: tuple[str, ...] = ()  # during a power cut, the nodes whose outcome has not been chosen yet
+    down: tuple[str, ...] = ()  # the nodes of the AZ that has failed
 
     def with_group(self, group: int, changed: Group) -> State:
         groups = (changed, self.groups[CHILD]) if group == PARENT else (self.groups[PARENT], changed)
-        return State(groups, self.left, self.catalog, self.promises, self.undecided)
+        return State(groups, self.left, self.catalog, self.promises, self.undecided, self.down)
 
     def with_replica(self, group: int, node: str, replica: Replica) -> State:
         (replicas, committed, terms), at = self.groups[group], NODES.index(node)
@@ -135,4 +140,4 @@ def first_state(bounds: Bounds) -> State:
     """Return the initial state, in which node a leads and all founding nodes have its first entry."""
     log = append(FOUNDING, 1)
     replicas = (Replica(log, 1, leads=True, commit=log), Replica(log, 1), Replica(log, 1), Replica())
-    return State((Group(replicas, log, (1,)), Group()), bounds)
+    return State((Group(replicas, log, (1,)), Group()), bounds, Catalog(is_upgraded=not bounds.upgrades))

@@ -6,6 +6,7 @@ Each step is atomic, and no message is in flight between two steps. A delayed me
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from functools import cache
 from itertools import combinations
 
 from node.background.move_steps import TransferLeadership
@@ -15,12 +16,12 @@ from replication.raft.recovery import INDEXES_SKIPPED, TERMS_SKIPPED
 from simulation.model.rules import (
     Candidacy,
     Rules,
-    is_settled,
     known_membership,
     may_delete,
     may_open,
     may_promote,
     next_step,
+    reported_generation,
     survey_report,
 )
 from simulation.model.state import (
@@ -42,7 +43,7 @@ class GroupSteps:
     def __init__(self, state: State, group: int, rules: Rules) -> None:
         self.state, self.group, self.rules = state, group, rules
         self.name = GROUP_NAMES[group]
-        self.replicas = state.groups[group].by_node()
+        self.replicas = state.groups[group].by_node() | dict.fromkeys(state.down, Replica())
         self.known = known_membership(state.catalog, group)
 
     def __iter__(self) -> Iterator[Step]:
@@ -83,7 +84,7 @@ class GroupSteps:
         if replica.log is not None:
             return replica
         parent, is_marked = state.replica(PARENT, node), replica.mark is not INTACT
-        opens = may_open(node, self.group, kind, state.catalog, parent, is_marked)
+        opens = node not in state.down and may_open(node, self.group, kind, state.catalog, parent, is_marked)
         return replica._replace(log=EMPTY) if opens else None
 
     # ------------------------------------------------------------------ elections
@@ -113,7 +114,7 @@ class GroupSteps:
 
     def _elect(self, state: State, node: str, log: Log, candidacy: Candidacy, how: str) -> Iterator[Step]:
         voters, own = self._voters_for(log, candidacy.pre_votes, Kind.VOTE_REQUEST), self.replicas[node]
-        for quorum in combinations(voters, candidacy.membership.majority - 1) if voters else ():
+        for quorum in _minimal_quorums(node, tuple(voters), candidacy.membership, self.rules):
             term = 1 + max(own.term, *(voters[voter].term for voter in quorum))
             after = state
             for voter in quorum:
@@ -132,7 +133,7 @@ class GroupSteps:
             reports[asked] = report
         others = [voter for voter in candidacy.membership.voters if voter != node]
         since = next((one.position for one in log.prefixes()[:-1] if one.index == candidacy.membership.index), (0, 0))
-        if self.rules.successor(reports, candidacy.membership.voters, since) != node:
+        if self.rules.successor(reports, candidacy.membership, since) != node:
             return
         voters = self._voters_for(log, others, Kind.RECOVERY_VOTE_REQUEST)
         if len(voters) < len(others):
@@ -160,7 +161,7 @@ class GroupSteps:
                 after = state._replace(promises=state.promises | {(peer, node)})
                 yield Step(f"parent: {peer} grants {node} a lease", after)
         resigned = _follower(leader, leader.term)
-        if is_deposed or len(responsive.intersection(membership.voters)) < membership.majority:
+        if is_deposed or not self.rules.is_quorum(membership, responsive):
             yield Step(f"{self.name}: {node} steps down", state.with_replica(self.group, node, resigned))
         elif state.left.leader_changes:
             after = state.spend("leader_changes").with_replica(self.group, node, resigned)
@@ -218,15 +219,19 @@ class GroupSteps:
             yield Step(f"{self.name}: {node} {way} to {peer}", self._count_copies(after, node, log))
 
     def _count_copies(self, state: State, node: str, log: Log) -> State:
-        """Let the leader commit the last entry of its term that a majority has acknowledged."""
+        """Let the leader commit the last entry of its term that a quorum has acknowledged."""
         replicas = state.groups[self.group].by_node()
-        leader, voters = replicas[node], (replicas[voter] for voter in log.membership.voters)
-        copies = [
-            one.log for one in voters if one.log and one.log.term == leader.term == one.term and one.mark is INTACT
-        ]
-        if len(copies) < log.membership.majority:
+        leader = replicas[node]
+        copies = {
+            name: one.log
+            for name, one in replicas.items()
+            if one.log and one.log.term == leader.term == one.term and one.mark is INTACT
+        }
+        for commit in sorted(copies.values(), key=lambda copy: -copy.index):
+            if self.rules.is_quorum(log.membership, (name for name in copies if copies[name].index >= commit.index)):
+                break
+        else:
             return state
-        commit = sorted(copies, key=lambda copy: -copy.index)[log.membership.majority - 1]
         if commit.before is None or (leader.commit is not None and leader.commit.index >= commit.index):
             return state
         if commit.contains(state.groups[self.group].committed):
@@ -248,11 +253,14 @@ class GroupSteps:
     # ------------------------------------------------------------------ moves
     def _move(self, node: str, leader: Replica, log: Log) -> Iterator[Step]:
         state, catalog = self.state, self.state.catalog
-        if is_settled(log, catalog):
-            settled = catalog._replace(replicas=log.membership.voters, generation=log.membership.index)
+        if generation := reported_generation(log, catalog):
+            settled = catalog._replace(replicas=log.membership.voters, generation=generation)
             yield Step(f"catalog: the replicas are {', '.join(settled.replicas)}", state._replace(catalog=settled))
         following = self._following(leader)
-        step = next_step(node, leader, state.replica(CHILD, node), catalog, following)
+        child, committed = state.replica(CHILD, node), state.groups[CHILD].committed
+        if committed and child.log and child.log.contains(committed):
+            child = child._replace(commit=committed)  # a follower learns of commits too
+        step = next_step(node, leader, child, catalog, following)
         if isinstance(step, TransferLeadership):
             yield from self._hand_over(node, log, step.targets[:1])
         if not isinstance(step, MembershipChange):
@@ -261,7 +269,7 @@ class GroupSteps:
         learner = self.replicas[step.node_id].log or EMPTY
         if isinstance(changed, Refusal) or (step.kind is ChangeKind.PROMOTE and not may_promote(learner, log)):
             return
-        if step.kind is ChangeKind.ADD_LEARNER or len({*following} & {*changed.voters}) >= changed.majority:
+        if step.kind is ChangeKind.ADD_LEARNER or self.rules.is_quorum(changed, following):
             longer = append(log, leader.term, changed)
             after = self._count_copies(state.with_replica(PARENT, node, leader._replace(log=longer)), node, longer)
             yield Step(f"parent: {node} proposes to {step.kind.value} {step.node_id}", after)
@@ -290,6 +298,14 @@ class GroupSteps:
             former = max(log, replica.former or log, key=lambda one: one.position)
             deleted = Replica(None, replica.term, replica.mark, former)
             yield Step(f"parent: {node} deletes its replica", self.state.with_replica(PARENT, node, deleted))
+
+
+@cache
+def _minimal_quorums(node: str, voters: tuple[str, ...], membership: Membership, rules: Rules) -> list[tuple[str, ...]]:
+    """Return each set of `voters` whose votes are just enough to elect `node`."""
+    subsets = (subset for size in range(len(voters)) for subset in combinations(voters, size + 1))
+    enough = [subset for subset in subsets if rules.is_quorum(membership, (node, *subset))]
+    return [subset for subset in enough if not any(set(other) < set(subset) for other in enough)]
 
 
 def _sets_members(entry: Log) -> bool:

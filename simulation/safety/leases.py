@@ -13,6 +13,7 @@ from node.hosting.host import NodeHost
 from replication.raft.read_barrier import SHORT_LEASE_S, lease_end
 from replication.raft.replica import RaftReplica
 from simulation.clock import DriftingClock
+from simulation.safety.quorums import has_majorities
 from simulation.world import World
 
 
@@ -71,7 +72,7 @@ class Leases:
         leader = lease.leader
         others = [voter for voter in leader.membership.voters if voter != leader.self_id]
         free = [voter for voter in others if self._free_at(voter, leader) < lease.ends_at]
-        if len(free) >= leader.membership.majority:
+        if has_majorities(free, leader.membership):
             raise self._world.violation(
                 f"group {leader.group_id}: the lease of {leader.self_id} lasts until {lease.ends_at:.6f} s, "
                 f"but {' and '.join(free)} may vote before that"

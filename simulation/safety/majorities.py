@@ -10,8 +10,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
+from replication.membership import Membership, first_membership
 from replication.raft.recovery import INDEXES_SKIPPED
 from replication.raft.replica import RaftReplica
+from simulation.safety.quorums import has_majorities
 from simulation.world import World
 from wire import log_pb2
 
@@ -25,11 +27,15 @@ class Commit:
     """The newest committed entry of a group."""
 
     position: Position
-    voters: tuple[str, ...]
+    membership: Membership
     # The parent whose Split entry this is. Set only while the group has not committed an entry of its own.
     parent: int | None = None
     # The voters that had the entry when their disks failed.
     excused: set[str] = field(default_factory=set)
+
+    @property
+    def voters(self) -> tuple[str, ...]:
+        return self.membership.voters
 
 
 def log_ends(groups: Mapping[int, RaftReplica]) -> dict[int, Position]:
@@ -53,13 +59,13 @@ class Majorities:
 
     def split(self, parent: int, index: int, split: log_pb2.Split) -> None:
         """Record a Split entry when the first replica applies it."""
-        commit = Commit((split.term, index), tuple(split.voters), parent)
+        commit = Commit((split.term, index), first_membership(split.voters), parent)
         if split.child not in self.newest:
             self._begin(split.child, commit, parent)
             copies = self._synced_on(parent, commit.position, commit.voters)
             # The winner of a recovery also applies entries that were never committed. The other voters have never had
             # the child of such a Split, and create it from their older state (docs/decisions/0042).
-            if 2 * len(copies) <= len(commit.voters):
+            if not has_majorities(copies, commit.membership):
                 commit.excused.update(set(commit.voters).difference(copies))
 
     def changed(self, node_id: str, group: RaftReplica, commit_before: int) -> None:
@@ -74,9 +80,9 @@ class Majorities:
     def _check_commit(self, node_id: str, group: RaftReplica, commit_before: int) -> None:
         group_id, position = group.group_id, (group.term, group.commit_index)
         for membership in reversed(group.journal.memberships_since(commit_before)):
-            if len(copies := self._synced_on(group_id, position, membership.voters)) >= membership.majority:
+            if has_majorities(copies := self._synced_on(group_id, position, membership.voters), membership):
                 if group_id not in self.newest or position > self.newest[group_id].position:
-                    self._begin(group_id, Commit(position, membership.voters), group_id)
+                    self._begin(group_id, Commit(position, membership), group_id)
                     self._check_children(group)
                 return
         raise self._world.violation(
@@ -123,7 +129,7 @@ class Majorities:
         for group_id, commit in self.newest.items():
             if node_id in commit.voters and not self._has(node_id, group_id, commit):
                 copies = [voter for voter in commit.voters if self._has(voter, group_id, commit)]
-                if 2 * len(copies) <= len(commit.voters):
+                if not has_majorities(copies, commit.membership):
                     what = f"entry {commit.position[1]} is" if commit.parent is None else "the child's rows are"
                     raise self._world.violation(f"group {group_id}: {what} left only on {copies} of {commit.voters}")
 

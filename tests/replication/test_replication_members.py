@@ -73,7 +73,8 @@ def test_a_membership_survives_the_wire_and_the_log() -> None:
     assert from_wire(to_wire(membership)) == membership
     assert to_entry(membership) == to_entry(WITH_LEARNER), "an entry's bytes are the same wherever it lies"
     assert membership.members == ("n1", "n2", "n3", "n4")
-    assert [one.majority for one in (FIRST, OF_FOUR, first_membership(["n1", "n2", "n3", "n4", "n5"]))] == [2, 3, 3]
+    assert FIRST.quorums_with("n1") == [("n2",), ("n3",)]
+    assert OF_FOUR.quorums_with("n1") == [("n2", "n3"), ("n2", "n4"), ("n3", "n4")]
 
 
 # ---------------------------------------------------------------------------------------------- in the journal

@@ -60,7 +60,7 @@ NEWER = standing(LogCondition.TAIL_LOST, index=11)
     ],
 )
 def test_the_log_survey_selects_the_newest_log_or_no_voter(said: dict[str, VoterReport], elected: str | None) -> None:
-    assert successor(said, ("a", "b", "c")) == elected
+    assert successor(said, Membership(("a", "b", "c"))) == elected
 
 
 # ---------------------------------------------------------------------------------------------- three nodes

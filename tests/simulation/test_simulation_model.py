@@ -3,6 +3,7 @@
 import ast
 import subprocess
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -21,12 +22,14 @@ COVERED = (
     *("node/background/move_steps.py", "node/background/replica_mover.py", "node/hosting/placement.py"),
     *("node/splitting", "node/evaluation/split_ranges.py", "node/hosting/child_replicas.py", "node/leader/splits.py"),
     *("node/leader/leadership.py", "node/storage/in_memory.py", "topology/placement/moves.py"),
+    *("simulation/safety/quorums.py", "topology/base/quorum.py"),
 )
 # The model passes stubs to the product's code, which compiled code would refuse.
 pytestmark = [pytest.mark.simulation, pytest.mark.interpreted, pytest.mark.rotating(*COVERED, separate=True)]
 
 ROOT = Path(__file__).parents[2]
 STUCK = "decision 0012 promises a recovery, but no steps lead to a state in which all keys are served"
+STUCK_WITHOUT_AZ = "with one AZ down, no steps lead to a state in which all keys are served"
 
 
 @pytest.mark.parametrize("pair", PAIRS)
@@ -40,6 +43,11 @@ def test_all_properties_hold(pair):
 
 def votes_although_marked(node, replica, log, request):
     return rules.votes_for(node, replica._replace(mark=INTACT), log, request)
+
+
+def counts_only_the_new_voters(membership, nodes):
+    voters = tuple(voter for voter in membership.voters if voter not in membership.pair[:1])
+    return replace(membership, voters=voters, pair=()).is_quorum(nodes)
 
 
 def recovers_only_once(node, replica, known, knows_of_lost_tail):
@@ -70,6 +78,18 @@ def recovers_only_once(node, replica, known, knows_of_lost_tail):
             id="a split starts no child",
         ),
         pytest.param(Bounds(cuts=1), Rules(successor=lambda *_: None), STUCK, id="a log survey never has a winner"),
+        pytest.param(
+            Bounds(moves=1, leader_changes=1),
+            Rules(is_quorum=counts_only_the_new_voters),
+            "the parent has lost a committed entry",
+            id="a joint membership counts only the new voters",
+        ),
+        pytest.param(
+            Bounds(moves=1, outages=1),
+            Rules(is_quorum=lambda membership, nodes: replace(membership, pair=()).is_quorum(nodes)),
+            STUCK_WITHOUT_AZ,
+            id="the old and the new voter have a vote each",
+        ),
     ],
 )
 def test_a_broken_rule_is_found(bounds, broken, violation):
