@@ -17,6 +17,8 @@ from wire import replication_pb2
 
 # A leader commits only on a follower's acknowledgement, so it needs at least one other voter.
 VOTERS_MIN = 2
+# The sets of peers whose agreement is enough for one replica (`Membership.quorums_with`).
+Quorums = list[tuple[str, ...]]
 
 
 class ChangeKind(enum.Enum):
@@ -66,10 +68,10 @@ class Membership:
     def is_quorum(self, nodes: Iterable[str]) -> bool:
         return is_quorum(nodes, self.voters, self.pair)
 
-    def quorums_with(self, node_id: str) -> list[tuple[str, ...]]:
+    def quorums_with(self, node_id: str) -> Quorums:
         """Return every minimal set of other voters that forms a quorum together with `node_id`."""
         others = [voter for voter in self.voters if voter != node_id]
-        found: list[tuple[str, ...]] = []
+        found: Quorums = []
         for size in range(len(others) + 1):
             for peers in combinations(others, size):
                 if self.is_quorum((node_id, *peers)) and not any(set(smaller).issubset(peers) for smaller in found):

@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
 from node.machine.entries import TRANSACTION_ENTRY_VERSION
+from simulation.safety.quorums import has_majorities
 from simulation.world import World
 from wire import data_pb2, log_pb2
 
@@ -188,14 +189,14 @@ def _can_commit(leader: Process, group_id: int, machines: Mapping[str, Machine],
     intact = [
         one for one in running if group_id in one.host.replicas and not one.host.group(group_id).journal.is_rebuilding
     ]
-    return 2 * sum(_can_communicate([leader, one], network) for one in intact) > len(voters)
+    return has_majorities((one.node_id for one in intact if _can_communicate([leader, one], network)), group.membership)
 
 
 def _commits_promptly(leader: Process, group_id: int, network: Network, backlog_s_max: float) -> bool:
     """Whether the streams between the leader and a majority of the voters have no long backlog in either direction."""
-    own, voters = leader.node_id, leader.host.group(group_id).membership.voters
-    backlogs_s = [max(network.backlog_s(own, voter), network.backlog_s(voter, own)) for voter in voters]
-    return 2 * sum(backlog_s <= backlog_s_max for backlog_s in backlogs_s) > len(voters)
+    own, membership = leader.node_id, leader.host.group(group_id).membership
+    backlogs_s = {one: max(network.backlog_s(own, one), network.backlog_s(one, own)) for one in membership.voters}
+    return has_majorities((one for one, backlog_s in backlogs_s.items() if backlog_s <= backlog_s_max), membership)
 
 
 def _can_communicate(processes: list[Process], network: Network) -> bool:

@@ -38,7 +38,10 @@ def actions_of(command: bytes, index: int, names: Names) -> tuple[int, list[Acti
         if command[:1] == bytes((MEMBERSHIP,)):
             members = from_entry(command[1:], index)
             text = f"members: {', '.join(members.voters)}" + "".join(f", learner {one}" for one in members.learners)
-            return 0, [Action(text, {"do": "members", "voters": members.voters, "learners": members.learners})]
+            fields = {"do": "members", "voters": members.voters, "learners": members.learners}
+            if members.pair:
+                text, fields["pair"] = f"{text} ({' and '.join(members.pair)} share a vote)", members.pair
+            return 0, [Action(text, fields)]
         if command[:1] != REGULAR:
             return 0, [Action("start of a leader's term", {"do": "begin term"})]
         entry = log_pb2.LogEntry.FromString(command[1:])

@@ -292,6 +292,7 @@ class NodeService:
                 index_backlog_records=partition.index_backlog if group.role == "leader" else 0,
                 index_lag_ms=partition.index_lag_ms() if group.role == "leader" else 0,
                 voters=group.membership.voters,
+                pair=group.membership.pair,
                 learners=group.membership.learners,
                 target_replicas=placed.target_replicas if placed is not None else (),
                 missing_since_ms=host.group(group_id).journal.missing_since_ms,

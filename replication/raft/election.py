@@ -1,7 +1,7 @@
 """Pre-vote, voting and leader stickiness (Raft dissertation, Ongaro 2014, sections 4.2.3 and 9.6).
 
-The engine decides who wins an ordinary election. This module decides who may campaign and which requests reach the
-engine.
+The engine decides whom to vote for. This module decides who may campaign, which requests reach the engine, and who
+wins.
 
 Invariants: a replica that is in contact with a leader ignores vote requests for a later term, except in a leadership
 transfer, so one broken link causes no election. A vote is sent only after it has been synced. A replica that is being
@@ -115,12 +115,11 @@ class Election:
             self._members.send(voter, request)
 
     def on_pre_vote_granted(self, voter: str, message: Message) -> bool:
-        """Count a pre-vote. Return True once a majority has granted it, so that this replica should campaign."""
+        """Count a pre-vote. Return True once a quorum has granted it, so that this replica should campaign."""
         if not self._pre_vote_term == message.term == self._engine.term + 1 or self._engine.role == LEADER:
             return False
-        if voter in self._members.other_voters:
-            self._pre_votes.add(voter)
-        return len(self._pre_votes) >= self._members.peers_for_quorum
+        self._pre_votes.add(voter)
+        return self._members.is_quorum_with(self._pre_votes)
 
     def on_transfer_check(self, leader: str, message: Message, *, is_behind: bool) -> None:
         """Find out for the leader whether this replica could win. The leader's own vote is certain."""
@@ -131,7 +130,7 @@ class Election:
             return
         self._polled = set()
         self.on_transfer_poll_ok(leader, message)
-        if self._members.peers_for_quorum > 1:
+        if not self._members.is_quorum_with((leader,)):
             for voter in self._members.other_voters:
                 if voter != leader:
                     self._members.send(voter, Message(Kind.TRANSFER_POLL, message.term))
@@ -144,8 +143,9 @@ class Election:
     def on_transfer_poll_ok(self, voter: str, message: Message) -> None:
         leader = self._engine.leader_id
         if leader is not None and message.term == self._engine.term and voter in self._members.other_voters:
+            had_quorum = self._members.is_quorum_with(self._polled)
             self._polled.add(voter)
-            if len(self._polled) == self._members.peers_for_quorum:
+            if not had_quorum and self._members.is_quorum_with(self._polled):
                 self._members.send(leader, Message(Kind.TRANSFER_OK, message.term), durable=True)
 
     def on_timeout_now(self, leader: str, message: Message, *, is_behind: bool) -> bool:
@@ -192,11 +192,11 @@ class Election:
         return is_campaigning and vote.candidacy == self.candidacy and voter in self._members.other_voters
 
     def on_vote_granted(self, voter: str, vote: Message) -> bool:
-        """Count each voter once. Returns whether the election is won."""
-        if not self.is_current_vote(voter, vote) or voter in self._votes:
+        """Count a vote. Returns whether the election is won."""
+        if not self.is_current_vote(voter, vote):
             return False
         self._votes.add(voter)
-        return self._engine.count_vote(voter)
+        return self._members.is_quorum_with(self._votes)
 
     # ------------------------------------------------------------------ voting
     def on_pre_vote_request(self, candidate: str, request: Message, *, has_live_leader: bool) -> None:

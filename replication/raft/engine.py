@@ -1,6 +1,6 @@
 """The adapter around pysyncobj 0.3.17, and the only module that knows its private names and message dictionaries.
 
-The engine owns the term, vote, role, commit index and applied index. pysyncobj decides votes, counts them, and replaces
+The engine owns the term, vote, role, commit index and applied index. pysyncobj decides votes and replaces
 conflicting log entries. The other modules of this package check every message before it gets here. Because the adapter
 depends on private names, it refuses to run with any other build of pysyncobj (docs/decisions/0003).
 """
@@ -130,7 +130,6 @@ class Engine(syncobj.SyncObj):
         self._monotonic = parts.monotonic
         self._timeouts = timeouts
         self._outbox = _Outbox()
-        self._has_majority = False
         self._before_apply: Callable[[int, bytes], None] | None = None
         _CLOCK.set(parts.monotonic())
         configuration = SyncObjConf(autoTick=False, appendEntriesUseBatch=True, journalFile=journal)
@@ -184,7 +183,6 @@ class Engine(syncobj.SyncObj):
 
     def become_candidate(self) -> list[str]:
         """Start the next term with a vote for this replica. Returns the voters to request votes from."""
-        self._has_majority = False
         self.election_deadline = -1.0
         _CLOCK.set(self._monotonic())
         self.doTick(0.0)
@@ -194,11 +192,6 @@ class Engine(syncobj.SyncObj):
         """Apply the voting rules of Raft sections 5.2 and 5.4.1. Returns whether the vote was granted."""
         request = {"type": "request_vote", "term": term, "last_log_index": last_index, "last_log_term": last_term}
         return bool(self._deliver(candidate, request))
-
-    def count_vote(self, voter: str) -> bool:
-        """Count a vote of this term, and return whether there is a majority. pysyncobj does not detect duplicates."""
-        self._deliver(voter, {"type": "response_vote", "term": self.term})
-        return self._has_majority
 
     def become_leader(self) -> None:
         """Become the leader of the current term, and append the term's no-op entry."""
@@ -270,8 +263,7 @@ class Engine(syncobj.SyncObj):
         return True
 
     def _SyncObj__onBecomeLeader(self) -> None:
-        """Only record that a majority has voted. The replica calls `become_leader` later, after its preparations."""
-        self._has_majority = True
+        """Replaced by `become_leader`, because pysyncobj's count of votes does not allow for joint memberships."""
 
     def _SyncObj__applyLogEntries(self) -> None:
         """Replaced by `apply_committed`, because pysyncobj would unpickle the entries."""

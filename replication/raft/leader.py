@@ -81,8 +81,8 @@ class Leader:
         return index
 
     def commit(self) -> None:
-        """Commit what a majority has synced, but only up to an entry of this term (Raft section 5.4.2)."""
-        engine, index = self._engine, self.replicator.majority_index()
+        """Commit what a quorum has synced, but only up to an entry of this term (Raft section 5.4.2)."""
+        engine, index = self._engine, self.replicator.quorum_index()
         if index > engine.commit_index and self._journal.term_at(index) == engine.term:
             engine.commit_up_to(index)
 
@@ -166,11 +166,11 @@ class Leader:
         if self.has_offered_transfer:
             return -math.inf
         if settings.read_lease:
-            echoes = [followers[voter].echoed_sent_at for voter in members.other_voters]
-            return lease_end(echoes, members.peers_for_quorum, settings.election_timeout_min_s)
+            echoes = {voter: followers[voter].echoed_sent_at for voter in members.other_voters}
+            return lease_end(echoes, members.quorums, settings.election_timeout_min_s)
         if settings.short_lease:
-            requests = [followers[voter].lease_requested_at for voter in members.other_voters]
-            return lease_end(requests, members.peers_for_quorum, SHORT_LEASE_S)
+            requests = {voter: followers[voter].lease_requested_at for voter in members.other_voters}
+            return lease_end(requests, members.quorums, SHORT_LEASE_S)
         return -math.inf
 
     def next_read_round(self, now: float) -> tuple[int, list[str]] | None:
@@ -192,7 +192,7 @@ class Leader:
     def on_read_round_confirmed(
         self, peer: str, term: int, number: int, now: float, lease_requested_at: float = 0.0
     ) -> bool:
-        """Release the reads that a majority has now confirmed. Returns whether other reads are still waiting.
+        """Release the reads that a quorum has now confirmed. Returns whether other reads are still waiting.
 
         `lease_requested_at` is the send time of the round, if `peer` has also granted a short lease.
         """
@@ -200,13 +200,13 @@ class Leader:
             progress = self.replicator.followers[peer]
             if progress.is_trusted:
                 progress.confirmed_read_round(now, lease_requested_at)
-            for commit_index, callback in self._reads.acknowledged(peer, number, self._members.peers_for_quorum):
+            for commit_index, callback in self._reads.acknowledged(peer, number, self._members.quorums):
                 callback(commit_index)
         return bool(self._reads)
 
     # ------------------------------------------------------------------ leadership transfer
     def check_transfer(self, target: str | None, *, is_optional: bool) -> None:
-        """Ask `target`, or every voter if None, whether it reaches a majority. Those that do are added to `electable`.
+        """Ask `target`, or every voter if None, whether it reaches a quorum. Those that do are added to `electable`.
 
         A transfer skips the pre-vote, so a target that cannot win would depose this leader for nothing.
         """
@@ -237,7 +237,6 @@ class Leader:
         self._members.follow_log()
         for peer in self.replicator.follow_members():
             self._rebuilds.drop(peer)
-        self._reads.count_only(self._members.other_voters)
         log.info(
             "membership_proposed",
             partition=self._parts.group_id,
@@ -246,6 +245,7 @@ class Leader:
             node=change.node_id,
             voters=changed.voters,
             learners=changed.learners,
+            pair=changed.pair,
             index=index,
         )
         self._parts.host.wake(self._parts.group_id)

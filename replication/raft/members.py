@@ -2,7 +2,7 @@
 
 Invariant: the newest membership in the log is in effect, whether or not it is committed (Raft dissertation, Ongaro
 2014, section 4.1). Only a recovery may use the catalog's membership instead. Every count of votes, acknowledgements or
-confirmations uses the voters listed here. Requests are accepted from any leader or candidate, because the entry that
+confirmations uses the quorums listed here. Requests are accepted from any leader or candidate, because the entry that
 adds the sender may not have arrived yet. The kinds in replication.messages.RESPONSES are accepted only from members.
 """
 
@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from replication.group import ReplicaParts
-from replication.membership import Membership
+from replication.membership import Membership, Quorums
 from replication.messages import Kind, Message
 from replication.raft.engine import Engine
 from replication.raft.timeouts import ElectionTimeouts
@@ -35,8 +35,10 @@ class Members:
         self.other_voters: list[str] = []
         # `other_voters`, rotated to start with the next node id after this node's.
         self.ring: list[str] = []
-        # The number of other voters that form a majority with this replica.
-        self.peers_for_quorum = 0
+        # The sets of other voters that form a quorum with this replica, computed once because every write needs them.
+        self.quorums: Quorums = []
+        # The voters in `ring` that form such a quorum alone.
+        self.sufficient_voters: list[str] = []
         # The nodes whose streams are up, including non-members.
         self.connected: set[str] = set()
         # When each peer last refused a leadership transfer.
@@ -63,6 +65,10 @@ class Members:
         refused = self.refused_transfer
         return [voter for voter in self.other_voters if voter in self.connected and voter not in refused]
 
+    def is_quorum_with(self, peers: Iterable[str]) -> bool:
+        """Whether this replica and `peers` form a quorum."""
+        return self.membership.is_quorum((self._parts.self_id, *peers))
+
     def follow_log(self) -> None:
         """Switch to the newest membership in the log. Call this after any change to the log that may affect it."""
         if self._parts.journal.membership is not self.membership:
@@ -77,7 +83,8 @@ class Members:
         self.peers = [peer for peer in members if peer != self_id]
         self.other_voters = [peer for peer in self.peers if peer in membership.voters]
         self.ring = sorted(self.other_voters, key=lambda peer: (peer < self_id, peer))
-        self.peers_for_quorum = (len(self.other_voters) + 1) // 2
+        self.quorums = membership.quorums_with(self_id)
+        self.sufficient_voters = [voter for voter in self.ring if (voter,) in self.quorums]
         self._engine.set_other_voters(self.other_voters)
         self._timeouts.set_voters(membership.voters)
 

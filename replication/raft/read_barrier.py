@@ -6,25 +6,25 @@ Invariant: a read is confirmed only by a round that started after the read arriv
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Container, Sequence
 from typing import Final
 
 from replication.group import ReadCallback
+from replication.membership import Quorums
 
 # A follower that grants a short lease does not vote for this long. The lease does not delay a failover, because the
 # follower waits at least this long anyway after its leader's stream closes.
 SHORT_LEASE_S: Final = 0.02
 
 
-def lease_end(echoed_sent_at: Sequence[float], followers_needed: int, promised_s: float) -> float:
+def lease_end(echoed_sent_at: dict[str, float], quorums: Quorums, promised_s: float) -> float:
     """The time, on the leader's clock, until which no other leader can be elected (dissertation section 6.4.1).
 
     `echoed_sent_at` has the latest send time that each follower has echoed. A follower does not vote for `promised_s`
     after receiving that message.
     """
-    newest_first = sorted(echoed_sent_at, reverse=True)
+    start = max([min([echoed_sent_at[voter] for voter in peers]) for peers in quorums])
     # A fifth of the time is a margin for clock drift.
-    return newest_first[followers_needed - 1] + promised_s * 0.8
+    return start + promised_s * 0.8
 
 
 class ReadBarriers:
@@ -53,26 +53,19 @@ class ReadBarriers:
         self.last_round += 1
         return self.last_round
 
-    def acknowledged(self, follower: str, round_number: int, followers_needed: int) -> list[tuple[int, ReadCallback]]:
-        """Record a confirmation. Returns the commit index and callback of each read that now has a majority."""
+    def acknowledged(self, follower: str, round_number: int, quorums: Quorums) -> list[tuple[int, ReadCallback]]:
+        """Record a confirmation. Returns the commit index and callback of each read that now has a quorum."""
         if round_number < self._acknowledged.get(follower, 0):
             return []
         # Even a repeated confirmation can complete a round, because a voter may have been removed since.
         self._acknowledged[follower] = round_number
-        rounds = sorted(self._acknowledged.values(), reverse=True)
-        if len(rounds) < followers_needed:
-            return []
-        confirmed_round = rounds[followers_needed - 1]
+        confirmed_round = max([min([self._acknowledged.get(voter, 0) for voter in peers]) for peers in quorums])
         self._confirmed_round = max(self._confirmed_round, confirmed_round)
         confirmed: list[tuple[int, ReadCallback]] = []
         while self._waiting and self._waiting[0][0] <= confirmed_round:
             _, commit_index, callback = self._waiting.popleft()
             confirmed.append((commit_index, callback))
         return confirmed
-
-    def count_only(self, followers: Container[str]) -> None:
-        """Discard the confirmations of former voters, which must not count in the new majority."""
-        self._acknowledged = {one: number for one, number in self._acknowledged.items() if one in followers}
 
     def fail_all(self) -> list[ReadCallback]:
         callbacks = [callback for _, _, callback in self._waiting]

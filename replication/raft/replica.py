@@ -206,7 +206,7 @@ class RaftReplica:
         engine, leader = self.engine, self.leader
         if engine.commit_index > engine.applied_index:
             return True
-        return leader is not None and leader.replicator.majority_index() > engine.commit_index
+        return leader is not None and leader.replicator.quorum_index() > engine.commit_index
 
     def advance(self) -> None:
         """Commit and apply, and notify the followers that serve reads. Unlike `tick`, this ignores the timers."""

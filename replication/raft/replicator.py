@@ -69,25 +69,27 @@ class Replicator:
 
     # ------------------------------------------------------------------ quorums
     def has_quorum(self, within_s: float) -> bool:
-        """Whether a majority has responded within this time (check-quorum, Raft dissertation section 6.2)."""
-        since, count = self._parts.monotonic() - within_s, 0
-        for voter in self._members.other_voters:
-            if self.followers[voter].contact_at > since:
-                count += 1
-        return count >= self._members.peers_for_quorum
+        """Whether a quorum has responded within this time (check-quorum, Raft dissertation section 6.2)."""
+        since = self._parts.monotonic() - within_s
+        for peers in self._members.quorums:
+            for voter in peers:
+                if self.followers[voter].contact_at <= since:
+                    break
+            else:
+                return True
+        return False
 
-    def majority_index(self) -> int:
-        """The highest index that a majority has synced, including the leader."""
-        followers, members = self.followers, self._members
-        if members.peers_for_quorum == 1:
-            # This runs for every acknowledgement, so a group of three avoids sorting a list.
-            highest = 0
-            for voter in members.other_voters:
-                index = followers[voter].match_index
-                if index > highest:
-                    highest = index
-            return highest
-        return sorted([followers[voter].match_index for voter in members.other_voters])[-members.peers_for_quorum]
+    def quorum_index(self) -> int:
+        """The highest index that a quorum has synced, including the leader. This runs for every acknowledgement."""
+        followers, highest = self.followers, 0
+        for peers in self._members.quorums:
+            lowest = self._journal.durable_index
+            for voter in peers:
+                if (index := followers[voter].match_index) < lowest:
+                    lowest = index
+            if lowest > highest:
+                highest = lowest
+        return highest
 
     def preferred_follower(self, now: float) -> str | None:
         """Return the one follower that this leader uses for commits and read rounds, or None if it must use them all.
@@ -97,15 +99,14 @@ class Replicator:
         peer, so their messages can share frames.
         """
         chosen = None
-        if self._members.peers_for_quorum == 1:
-            for voter in self._members.ring:
-                progress = self.followers[voter]
-                if chosen is not None and not progress.serves_reads:
-                    continue
-                if now - progress.contact_at < 2 * self._parts.settings.heartbeat_s and progress.keeps_up(now):
-                    if progress.serves_reads:
-                        return voter
-                    chosen = voter
+        for voter in self._members.sufficient_voters:
+            progress = self.followers[voter]
+            if chosen is not None and not progress.serves_reads:
+                continue
+            if now - progress.contact_at < 2 * self._parts.settings.heartbeat_s and progress.keeps_up(now):
+                if progress.serves_reads:
+                    return voter
+                chosen = voter
         return chosen
 
     # ------------------------------------------------------------------ acknowledgements
@@ -133,7 +134,7 @@ class Replicator:
         for progress in self.followers.values():
             if progress.update_match(self._journal.durable_index):
                 self._waits_for_sync = True
-        return self.majority_index() > self._engine.commit_index
+        return self.quorum_index() > self._engine.commit_index
 
     # ------------------------------------------------------------------ appends
     def ship(self, share: ShareAppend | None, *, may_hold: bool) -> None:

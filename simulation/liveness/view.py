@@ -14,6 +14,7 @@ from node.machine.state import PartitionState
 from replication.raft.replica import RaftReplica
 from services.jobs.table import Job, _job
 from simulation.process import Machine, Process
+from simulation.safety.quorums import has_majorities
 from simulation.transactions import leaders_of
 from topology.catalog.encryption import is_encrypting
 from topology.catalog.tables import JOBS_TABLE, SYSTEM_REGION
@@ -150,9 +151,9 @@ class ClusterSnapshot:
                 yield process
 
     def _has_majority(self, group_id: int) -> bool:
-        leader, voters = self.leaders[group_id].node_id, self.group(group_id).membership.voters
-        intact = set(voters) - {process.node_id for process in self.rebuilding(group_id)}
-        return 2 * sum(self._is_linked(leader, voter) for voter in intact & self._stable_nodes) > len(voters)
+        leader, membership = self.leaders[group_id].node_id, self.group(group_id).membership
+        intact = self._stable_nodes - {process.node_id for process in self.rebuilding(group_id)}
+        return has_majorities((node for node in intact if self._is_linked(leader, node)), membership)
 
     def _reaches(self, one: str, other: str) -> bool:
         """Whether two processes are linked directly or through one node. Otherwise see the known limit "No detour"."""

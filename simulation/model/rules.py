@@ -5,6 +5,7 @@ Where that code expects a running node, it gets a stub with only the attributes 
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import cache
@@ -21,6 +22,7 @@ from replication.membership import Membership, first_membership
 from replication.messages import Kind, Message
 from replication.raft.log_survey import LogCondition, VoterReport, successor
 from replication.raft.progress import Progress
+from replication.raft.read_barrier import lease_end
 from simulation.model.disk import GROUP_IDS, Disk
 from simulation.model.state import CHILD, FOUNDERS, PARENT, ZONES, Catalog, Log, Replica, first_log
 from wire import catalog_pb2, log_pb2
@@ -193,7 +195,8 @@ def child_after_split(node: str, parent: Replica, child: Replica, entry: Log, sn
 
 
 def has_lease(leader: str, membership: Membership, promised: list[str]) -> bool:
-    return membership.is_quorum((leader, *promised))
+    echoes = {voter: 0.0 if voter in promised else -math.inf for voter in membership.voters}
+    return lease_end(echoes, membership.quorums_with(leader), promised_s=1.0) > 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -46,7 +46,7 @@ class Leases:
         """Check that the leader's short lease ends before the follower's promise not to vote does. Raises Violation."""
         clock = self._clocks[follower]
         promise_s = clock.seconds_until(clock.monotonic() + SHORT_LEASE_S)
-        lease_s = self._clocks[leader].seconds_until(lease_end([asked_at], 1, SHORT_LEASE_S))
+        lease_s = self._clocks[leader].seconds_until(lease_end({follower: asked_at}, [(follower,)], SHORT_LEASE_S))
         if lease_s > promise_s:
             raise self._world.violation(
                 f"the lease of {leader} lasts {lease_s:.4f} s, but the promise of {follower} only {promise_s:.4f} s"

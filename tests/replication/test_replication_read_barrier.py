@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import combinations
+
 import pytest
 
 from replication.raft.read_barrier import ReadBarriers
@@ -20,7 +22,8 @@ class Reads:
         self.barriers.add(commit_index, lambda index: self.given.__setitem__(name, index))
 
     def acknowledge(self, follower: str, round_number: int, needed: int = 1) -> None:
-        for commit_index, callback in self.barriers.acknowledged(follower, round_number, needed):
+        quorums = list(combinations(("n2", "n3", "n4"), needed))
+        for commit_index, callback in self.barriers.acknowledged(follower, round_number, quorums):
             callback(commit_index)
 
 
@@ -69,7 +72,6 @@ def test_a_repeated_acknowledgement_completes_a_round_after_the_quorum_shrinks(r
     reads.add("a", 4)
     reads.barriers.start_round()
     reads.acknowledge("n2", 1, needed=2)
-    reads.barriers.count_only({"n2", "n3"})
     reads.acknowledge("n2", 1, needed=1)
     assert reads.given == {"a": 4}
 

@@ -12,7 +12,7 @@ from node.storage import keyspace
 from node.storage.in_memory import MemoryStore
 from replication.log.group_records import stored_groups
 from replication.log.marks import mark_lost_tail
-from replication.membership import first_membership
+from replication.membership import Membership, first_membership
 from replication.messages import Kind
 from replication.raft.engine import CANDIDATE, LEADER
 from replication.raft.log_survey import LogCondition, VoterReport, successor

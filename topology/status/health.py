@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
+from topology.base.quorum import is_quorum
 from topology.placement.assignment import CATALOG_PARTITION
 from wire import data_pb2 as pb
 
@@ -45,7 +46,7 @@ def full_disks(nodes: Iterable[pb.NodeStatus]) -> str:
     for replicas in by_partition.values():
         best = most_current_replica(replicas)
         voters = set(best.voters) if best is not None else set()
-        if voters and 2 * len(voters - full) <= len(voters):
+        if best is not None and voters and not is_quorum(voters - full, voters, best.pair):
             return f"has no majority with free disk space: disk full on {', '.join(sorted(voters & full))}"
     return ""
 

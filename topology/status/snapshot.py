@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping
 
+from topology.base.quorum import is_quorum
 from topology.base.tunables import HELD_MS
 from topology.placement.assignment import CATALOG_PARTITION
 from topology.status.health import leader_of
@@ -30,7 +31,7 @@ class Snapshot:
     def has_majority(self) -> bool:
         """Whether the nodes in this snapshot hold a majority of the replicas of every partition."""
         partitions = self.layout.partitions
-        return bool(partitions) and all(2 * len(self._replicas[one.id]) > len(one.replicas) for one in partitions)
+        return bool(partitions) and all(is_quorum(self._replicas[one.id], one.replicas) for one in partitions)
 
     @property
     def is_held(self) -> bool:
