@@ -68,7 +68,13 @@ def next_step(
         wanted = tuple(partition.replicas)
     # A lagging voter leaves first, because it makes a quorum harder to reach.
     leaving = sorted(set(voters) - set(wanted), key=lambda node: (is_caught_up(node), node))
-    unwanted = [node for node in learners if node not in wanted]
+    gone = [node for node in leaving if node in lost and node != leader and not is_caught_up(node)]
+    missing = [node for node in wanted if node not in voters]
+    if len(voters) - len(gone) < len(wanted):
+        # Repair first, with a node of the AZ that lacks a voter.
+        used = {zones[node] for node in voters if node in zones and node not in gone}
+        missing = [node for node in missing if zones.get(node) not in used]
+    unwanted = [node for node in learners if node not in missing]
     if unwanted and not membership.pair:
         return MembershipChange(ChangeKind.REMOVE, unwanted[0])
     if membership.pair or len(voters) > len(wanted):
@@ -78,7 +84,6 @@ def next_step(
         return TransferLeadership(_next_leaders(partition, membership, leader, is_caught_up))
     if learners:
         ready = [node for node in learners if is_caught_up(node)]
-        gone = [node for node in leaving if node in lost and node != leader and not is_caught_up(node)]
         if gone and len(voters) == len(wanted) and (ready or is_rebuilding(learners[0])):
             return MembershipChange(ChangeKind.REMOVE, gone[0])
         if not ready:
@@ -86,7 +91,6 @@ def next_step(
         is_replacement = bool(zones) and len(voters) == len(wanted)
         replaced = _in_shared_zone(leaving, (*voters, ready[0]), zones)[0] if is_replacement else ""
         return MembershipChange(ChangeKind.PROMOTE, ready[0], replaced)
-    missing = [node for node in wanted if node not in voters]
     if missing:
         return MembershipChange(ChangeKind.ADD_LEARNER, missing[0])
     return None

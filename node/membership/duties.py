@@ -12,7 +12,7 @@ from node.membership import stalls
 from node.membership.planner import Planner
 from node.storage.replica_sizes import Disk, Share, Size
 from runtime.logs import get_logger
-from topology.placement import balance, nodes
+from topology.placement import balance, moves, nodes
 from topology.placement.assignment import CATALOG_PARTITION
 from topology.placement.splits import founding_ring
 from wire import catalog_pb2, data_pb2, log_pb2
@@ -93,7 +93,7 @@ class MembershipDuties:
         commands = self._planner.commands(catalog, reports, {host.settings.node_id, *host.manager.connected_peers}, now)
         if commands:
             for command in commands:
-                _log_command(command)
+                _log_command(catalog, command)
             self._is_proposing = True
             replica.propose_own(log_pb2.LogEntry(catalog_commands=commands), self._proposal_ended)
             host.wake(CATALOG_PARTITION)
@@ -103,7 +103,7 @@ class MembershipDuties:
         self._changed()
 
 
-def _log_command(command: catalog_pb2.CatalogCommand) -> None:
+def _log_command(catalog: catalog_pb2.Catalog, command: catalog_pb2.CatalogCommand) -> None:
     move = command.move_partition
     if move.HasField("is_stalled"):
         if move.is_stalled:
@@ -111,6 +111,9 @@ def _log_command(command: catalog_pb2.CatalogCommand) -> None:
         else:
             log.info("move_resumed", partition=move.partition)
     elif command.HasField("move_partition"):
+        partition = moves.find(catalog, move.partition)
+        if partition is not None and partition.target_replicas and move.target_replicas == partition.replicas:
+            log.warning("move_cancelled", partition=move.partition, replicas=list(partition.target_replicas))
         log.info("move_planned", partition=move.partition, replicas=list(move.target_replicas))
     elif command.HasField("change_node"):
         change = command.change_node

@@ -16,12 +16,14 @@ from topology.placement import balance, nodes
 from topology.placement.spare_cpu import NodeLoad
 from wire import catalog_pb2 as pb
 from wire import data_pb2
-from wire.levels import MEMBERSHIP_LEVEL, STALLED_MOVES_LEVEL
+from wire.levels import JOINT_MOVES_LEVEL, MEMBERSHIP_LEVEL, STALLED_MOVES_LEVEL
 
 # A longer gap between two calls means that this process was paused, which must not count against other nodes.
 _STEP_MAX_S: Final = 2.0
 # A silent node that is being removed anyway is declared lost after this time.
 LEAVING_TIMEOUT_S: Final = 5.0
+# An AZ counts as down when all of its nodes have been silent for this long.
+ZONE_TIMEOUT_S: Final = 5.0
 # Nodes report sizes and free space only once their catalog shows pending moves. Planning waits this long for them.
 SIZES_TIMEOUT_S: Final = 2.0
 # A copy is cancelled when the receiver has less free space than this, because a full disk would stop the node.
@@ -62,6 +64,10 @@ class Planner:
             leaderless = {one.id for one in catalog.partitions if one.id not in led}
             if marks := self._stalls.marks(catalog, led, step_s):
                 return marks
+        if catalog.level >= JOINT_MOVES_LEVEL:
+            zones = {node.az for node in catalog.nodes if self._silent_s.get(node.id, 0.0) < ZONE_TIMEOUT_S}
+            if cancellations := balance.cancel_moves_into_outage(catalog, zones, leaderless):
+                return cancellations
         changes = [*self._losses(catalog), *_reported_changes(catalog, latest), *_disk_changes(catalog, latest, sizes)]
         commands = [pb.CatalogCommand(change_node=change) for change in changes]
         if commands := [command for command in commands if not refusal(catalog, command)]:

@@ -3,7 +3,7 @@
 Called by node.membership.planner on the catalog leader. Invariants: the plan depends only on the catalog and on the
 nodes' reports, so a new leader continues where the old one stopped. A move replaces one replica and keeps the three in
 different AZs. Replicas move only off non-serving nodes, onto joining nodes, and once for the child of a split, so
-manual moves are never undone. A partition that cannot move does not block others.
+finished manual moves are never undone. A partition that cannot move does not block others.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from collections.abc import Iterator, Mapping, Set
 from types import MappingProxyType
 from typing import Final
 
+from topology.base.quorum import is_quorum
 from topology.placement.assignment import CATALOG_PARTITION, preferred_leaders
 from topology.placement.moves import wanted_replicas
 from topology.placement.nodes import is_changing, is_serving
@@ -137,7 +138,7 @@ def next_commands(
     plan.blocked = {
         one.id
         for one in catalog.partitions
-        if one.id in leaderless or one.is_move_stalled or 2 * len(alive & set(one.replicas)) <= len(one.replicas)
+        if one.id in leaderless or one.is_move_stalled or not is_quorum(alive, one.replicas)
     }
     if moves := _redirected_move(plan, failed_receivers) or list(_new_moves(plan)):
         return moves
@@ -146,6 +147,18 @@ def next_commands(
         if commands := _placement(plan, child, [node_id for node_id in spare_nodes if node_id in alive], leaders_az):
             return commands
     return _completed_joins(plan, leaders_az)
+
+
+def cancel_moves_into_outage(
+    catalog: pb.Catalog, working_zones: Set[str], leaderless: Set[int]
+) -> list[pb.CatalogCommand]:
+    """Cancel the stalled moves into an AZ that is down, because they keep the partition's other replicas from moving.
+
+    A partition without a leader keeps its move, because its quorum may depend on a new replica.
+    """
+    down = {node.id for node in catalog.nodes if node.az not in working_zones}
+    stalled = (one for one in catalog.partitions if one.is_move_stalled and one.id not in leaderless)
+    return [_move(one, tuple(one.replicas)) for one in stalled if down.intersection(_newcomers(one))]
 
 
 def receivers(catalog: pb.Catalog) -> set[str]:
