@@ -17,7 +17,7 @@ import grpc.aio
 from simulation.cluster import Cluster
 from topology.placement.assignment import CATALOG_PARTITION, REPLICAS
 from topology.placement.moves import find, wanted_replicas
-from wire import data_pb2, services
+from wire import catalog_pb2, data_pb2, services
 
 # Seconds at pace 1.
 _CALL_TIMEOUT_S = 1.0
@@ -66,6 +66,10 @@ class Operator:
         self._request(
             f"a split of partition {group_id} at {first_hash.hex()}", services.ADMIN_SPLIT, request, data_pb2.SplitReply
         )
+
+    def drain(self, node_id: str) -> None:
+        request = catalog_pb2.ChangeNode(node_id=node_id, change=catalog_pb2.DRAIN_NODE)
+        self._request(f"a drain of {node_id}", services.ADMIN_SET_NODE, request, data_pb2.NodeReply)
 
     def _request(self, what: str, path: str, request: Any, reply_type: type[_Reply]) -> None:
         self._cluster.clients.loop.create_task(

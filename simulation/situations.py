@@ -113,12 +113,14 @@ READ_UNDER_LEASE = "a read under a lease"
 ENTRIES_LOST = "committed entries lost from every disk"
 GROUP_STOPPED = "a group that is allowed to stay unavailable"
 MINORITY_BROKEN = "progress while a minority stays broken"
+PAIR_BROKEN = "progress while the old and the new voter of a move stay broken"
 EMPTIED_FOUNDER_STOPPED = "a founder that exits on an empty directory"
 JOB_WAITS_FOR_SPACE = "a job that waits for disk space"
 
 NAMES = (
     *(name for situations in _BY_EVENT.values() for name in situations),
     *(READ_UNDER_LEASE, ENTRIES_LOST, GROUP_STOPPED, MINORITY_BROKEN, EMPTIED_FOUNDER_STOPPED, JOB_WAITS_FOR_SPACE),
+    PAIR_BROKEN,
 )
 
 

@@ -18,7 +18,7 @@ from simulation.faults import Faults
 from simulation.knobs import Encryption, with_cache_misses
 from simulation.liveness.majority import check_service
 from simulation.report import Report, new_report
-from simulation.situations import GROUP_STOPPED
+from simulation.situations import GROUP_STOPPED, PAIR_BROKEN
 from simulation.trace import Trace
 from simulation.transactions import leaders_of
 from simulation.world import World
@@ -36,6 +36,8 @@ _HEALING_BOUND_S = 60.0
 _STEADY_S = 2.5
 _POLL_S = 0.1
 _MOVES_MAX = 2
+_LAST_MOVE_PROBABILITY = 0.3
+_LAST_MOVE_BOUND_S = 2.0
 _MOVE_AFTER_SPLIT_PROBABILITY = 0.5
 
 
@@ -78,7 +80,13 @@ class CoreRun:
         self.clients.work_until(end_s)
         self.faults.begin_faults()
         world.run_until(end_s)
+        if self.knobs.machines > 3 and self._rng.random() < _LAST_MOVE_PROBABILITY:
+            # A joint membership is brief, so a lasting fault would rarely begin during one by chance.
+            self.faults.operator.move()
+            world.run_until(end_s + _LAST_MOVE_BOUND_S, lambda: any(self._pairs()))
         if (faulty := self.faults.heal_majority()) is not None:
+            if {machine.node_id for machine in faulty} in self._pairs():
+                cluster.checks.situations.add(PAIR_BROKEN)
             serve = partial(self._retry_until_served, actions=(Action.PUT, Action.READ), when="with a majority healed")
             check_service(cluster, faulty, serve, _STEADY_S)
             cluster.progress.wait_for_progress()
@@ -93,6 +101,11 @@ class CoreRun:
         if not self._stopped and (left := cluster.leftover_data()):
             raise world.violation(left)
         self.clients.check()
+
+    def _pairs(self) -> list[set[str]]:
+        """Return the old and the new voter of each group whose leader uses a joint membership."""
+        groups = (leader.host.group(group_id) for group_id, leader in leaders_of(self.cluster.machines).items())
+        return [set(group.membership.pair) for group in groups if group.membership.pair]
 
     def _plan_operator(self) -> None:
         """Schedule moves and splits. Their effect is not awaited, because the catalog may lose these requests."""

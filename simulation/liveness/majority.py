@@ -8,16 +8,18 @@ from __future__ import annotations
 import math
 import random
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 
-from replication.raft.log_survey import LogCondition
+from replication.membership import Membership
 from simulation.cluster import Cluster
 from simulation.disks.contents import DiskContents
-from simulation.disks.recoverable import Disks, groups_on, memberships_on
+from simulation.disks.recoverable import Disks, groups_on, intact_nodes, memberships_on
 from simulation.network import HELLO_TIMEOUT_S, NOTICED_LATE_S
 from simulation.process import DRAIN_S, RESTART_S, Machine
+from simulation.safety.quorums import has_majorities
 from simulation.transactions import leaders_of
+from topology.placement.assignment import REPLICAS
 
 # Finishing a restart, and detecting and replacing a broken stream, take this long in the simulated environment.
 _RECONNECT_BOUND_S = DRAIN_S + RESTART_S[1][1] + NOTICED_LATE_S[1] + HELLO_TIMEOUT_S + 1.0
@@ -29,7 +31,6 @@ _PROBE_INTERVAL_S = 0.3
 # An election, a transfer that finishes a move, and a transfer to the preferred leader.
 _NEW_TERMS_MAX = 3
 _POLL_S = 0.1
-_VoterSets = dict[int, set[frozenset[str]]]
 
 
 def check_service(cluster: Cluster, faulty: list[Machine], serve: Callable[[float], None], steady_s: float) -> None:
@@ -68,40 +69,36 @@ def _missing_link(cluster: Cluster, faulty: list[Machine]) -> str:
 def choose_faulty_minority(cluster: Cluster, rng: random.Random) -> list[Machine] | None:
     """Choose the machines that stay faulty: a whole zone, a single machine, or none.
 
-    Every group keeps an intact majority without them. A zone with two of a group's four voters is therefore never
-    chosen (the known limit "AZ failure during a move"). Returns None if some group has no intact majority at all (the
-    known limit "No majority").
+    A group that has already lost a replica must keep a quorum without them. Any other group must survive the loss of
+    any zone, whatever its membership. Returns None if some group has no intact quorum at all (the known limit "No
+    majority").
     """
     machines = list(cluster.machines.values())
     disks = {machine.node_id: DiskContents(machine, machine.store.crash()) for machine in machines}
     zones = list(dict.fromkeys(machine.az for machine in machines))
     by_zone = [[machine for machine in machines if machine.az == az] for az in rng.sample(zones, len(zones))]
-    possible = _possible_voters(cluster, disks)
+    degraded = list(_degraded_memberships(cluster, disks))
     for minority in (*by_zone, *([machine] for machine in rng.sample(machines, len(machines))), []):
-        healed = disks.keys() - {machine.node_id for machine in minority}
-        if all(_has_majority(disks, healed, group, voters) for group in possible for voters in possible[group]):
+        faulty = {machine.node_id for machine in minority}
+        if all(has_majorities(intact - faulty, membership) for membership, intact in degraded):
             return minority
     return None
 
 
-def _possible_voters(cluster: Cluster, disks: Disks) -> _VoterSets:
-    """Return, for each group, the voters of every membership under which it might count a quorum.
+def _degraded_memberships(cluster: Cluster, disks: Disks) -> Iterator[tuple[Membership, set[str]]]:
+    """Yield each membership that a group might use and that lacks a replica, with the group's intact nodes.
 
-    That includes the voters of each group's newest commit, even if no disk holds the group any more.
+    That includes the membership of each group's newest commit, even if no disk holds the group any more.
     """
-    possible: _VoterSets = defaultdict(set)
-    for group_id, commit in cluster.checks.majorities.newest.items():
-        possible[group_id].add(frozenset(commit.voters))
-    for group_id in groups_on(disks):
-        for membership in memberships_on(disks, group_id):
+    possible = [(group_id, commit.membership) for group_id, commit in cluster.checks.majorities.newest.items()]
+    possible += [(group_id, one) for group_id in groups_on(disks) for one in memberships_on(disks, group_id)]
+    for group_id, membership in possible:
+        intact = intact_nodes(disks, group_id)
+        if len(membership.voters) < REPLICAS or not intact.issuperset(membership.members):
+            yield membership, intact
             # A learner may still be promoted, because its leader was in contact with it a moment ago.
-            possible[group_id] |= {frozenset(membership.voters), frozenset(membership.members)}
-    return possible
-
-
-def _has_majority(disks: Disks, healed: set[str], group_id: int, voters: frozenset[str]) -> bool:
-    intact = [one for one in voters if one in healed and disks[one].condition(group_id) is LogCondition.INTACT]
-    return 2 * len(intact) > len(voters)
+            if membership.learners:
+                yield Membership(membership.members), intact
 
 
 def keep_faulty(cluster: Cluster, machine: Machine, rng: random.Random) -> None:

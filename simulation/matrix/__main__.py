@@ -17,7 +17,7 @@ from simulation.__main__ import EXIT_FAILURE, EXIT_INTERRUPTED, write
 from simulation.kinds import MATRIX
 from simulation.matrix.activities import ACTIVITIES
 from simulation.matrix.faults import FAULTS
-from simulation.matrix.run import FOUR_VOTERS, WAITS, Case, cases, run_case
+from simulation.matrix.run import CANCELLED, WAITS, Case, cases, run_case
 from simulation.outcome import SeedOutcome
 from simulation.pool import Pool
 from simulation.trace import Trace
@@ -26,16 +26,11 @@ PAGE = Path(__file__).resolve().parents[2] / "docs" / "reference" / "operating_u
 _TABLE = re.compile(r"^\| Activity \|.*\n(\|.*\n)*", re.MULTILINE)
 
 
-def has_failed(outcome: SeedOutcome) -> bool:
-    return bool(outcome.violation) and FOUR_VOTERS not in outcome.situations
-
-
 def _cell(outcomes: list[SeedOutcome]) -> str:
-    if any(map(has_failed, outcomes)):
+    if any(outcome.violation for outcome in outcomes):
         return "**failed**"
-    passed = [outcome for outcome in outcomes if not outcome.violation]
-    gap_ms, terms = (max((outcome.counts[name] for outcome in passed), default=0) for name in ("gap_ms", "terms"))
-    notes = [note for note in (WAITS, FOUR_VOTERS) if any(note in outcome.situations for outcome in outcomes)]
+    gap_ms, terms = (max(outcome.counts[name] for outcome in outcomes) for name in ("gap_ms", "terms"))
+    notes = [note for note in (WAITS, CANCELLED) if any(note in outcome.situations for outcome in outcomes)]
     return ", ".join([f"{gap_ms / 1000:.1f} / {terms}", *notes])
 
 
@@ -51,9 +46,8 @@ def table(outcomes: dict[Case, SeedOutcome]) -> str:
 
 
 def _describe(case: Case, outcome: SeedOutcome) -> str:
-    status = "FAILED" if has_failed(outcome) else f"known limit ({FOUR_VOTERS})"
     options = f"ACTIVITY={case.activity} FAULT={case.fault} VICTIM={','.join(case.victim)} START={case.start}"
-    return f"{status}: {outcome.violation}\nrepeat with: make matrix {options} SEED={case.seed} TRACE=1"
+    return f"FAILED: {outcome.violation}\nrepeat with: make matrix {options} SEED={case.seed} TRACE=1"
 
 
 def main(arguments: list[str], page: Path = PAGE) -> int:
@@ -86,8 +80,8 @@ def main(arguments: list[str], page: Path = PAGE) -> int:
             outcomes[case] = outcome
             if outcome.violation:
                 write(_describe(case, outcome))
-    failed, limited = sum(map(has_failed, outcomes.values())), sum(bool(one.violation) for one in outcomes.values())
-    write(f"{table(outcomes)}{counted(len(outcomes), 'run')}: {failed} failed, {limited - failed} hit a known limit")
+    failed = sum(bool(one.violation) for one in outcomes.values())
+    write(f"{table(outcomes)}{counted(len(outcomes), 'run')}: {failed} failed")
     if len(selected) == len(everything):
         page.write_text(_TABLE.sub(table(outcomes), page.read_text(encoding="utf-8"), count=1), encoding="utf-8")
     return EXIT_FAILURE if failed else 0

@@ -53,6 +53,8 @@ class Activity:
     knobs: ClassVar[Knobs] = _KNOBS
     # The nodes without which the job cannot end.
     needs: ClassVar[tuple[str, ...]] = ()
+    # Whether the job is cancelled, instead of waiting, if the whole AZ of those nodes fails.
+    may_be_cancelled: ClassVar[bool] = False
     # The nodes that are gone before the fault, and those that are then all that is left of a group's majority.
     lost: ClassVar[tuple[str, ...]] = ()
     last_majority: ClassVar[tuple[str, ...]] = ()
@@ -126,7 +128,7 @@ class _Move(Activity):
     """Moves the replica that leads partition 2 from n1 to n4."""
 
     knobs = replace(_KNOBS, machines=4)
-    needs = ("n4",)
+    needs, may_be_cancelled = ("n4",), True
 
     def begin(self) -> None:
         self.home.faults.operator.move(2)
@@ -134,6 +136,20 @@ class _Move(Activity):
 
     def has_job_ended(self) -> bool:
         return 2 not in held_by(self.catalog, "n1")
+
+
+class _Drain(Activity):
+    """Drains n1, whose replicas of the catalog and of partition 2 move to n4."""
+
+    knobs = replace(_KNOBS, machines=4)
+    needs = ("n4",)
+
+    def begin(self) -> None:
+        self.home.faults.operator.drain("n1")
+        self.wait_until("a move begins", lambda: any(one.target_replicas for one in self.catalog.partitions))
+
+    def has_job_ended(self) -> bool:
+        return not held_by(self.catalog, "n1")
 
 
 class _Split(Activity):
@@ -227,6 +243,7 @@ ACTIVITIES: dict[str, type[Activity]] = {
     "backups": _workload(Load.BACKUPS),
     "encryption": _Encryption,
     "move": _Move,
+    "drain": _Drain,
     "split": _Split,
     "snapshot": _Snapshot,
     "repair": _Repair,

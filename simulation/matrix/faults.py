@@ -77,14 +77,15 @@ class SingleFault(NamedTuple):
     victims: Callable[[Sequence[str]], list[Victim]] = _each
     # Whether the victim is a link, whose two ends remain healthy.
     is_link: bool = False
+    is_zone: bool = False
 
 
 FAULTS = {
     "node-killed": SingleFault(_kill),
     "node-paused": SingleFault(_pause),
     "node-isolated": SingleFault(_isolate),
-    "az-killed": SingleFault(_kill, _zones),
-    "az-isolated": SingleFault(_isolate, _zones),
+    "az-killed": SingleFault(_kill, _zones, is_zone=True),
+    "az-isolated": SingleFault(_isolate, _zones, is_zone=True),
     "link-cut": SingleFault(_cut, lambda nodes: list(combinations(nodes, 2)), is_link=True),
     "link-cut-one-way": SingleFault(_cut_one_way, lambda nodes: list(permutations(nodes, 2)), is_link=True),
     "router-link-cut": SingleFault(_cut, lambda nodes: list(product(ROUTERS, nodes)), is_link=True),

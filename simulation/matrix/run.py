@@ -29,7 +29,7 @@ GAP_S_MAX = 2.0
 TERMS_MAX = 3
 # The situations that a run can report instead of a plain pass.
 WAITS = "waits"
-FOUR_VOTERS = "AZ failure during a move"
+CANCELLED = "cancelled"
 # Clients write for this long before and after the job begins, and again after the fault.
 _LOAD_S = 2.5
 # Long enough for broken streams to be noticed, and for a failed leadership transfer to be retried.
@@ -58,7 +58,7 @@ def cases(seed: int) -> list[Case]:
             shift = random.Random(f"{seed}/{name}/{fault_name}").random()
             for number, victim in enumerate(victims):
                 # An AZ with two nodes is most dangerous while a replica moves between them, so it gets more starts.
-                runs = 6 if len(set(nodes).intersection(victim)) > 1 and not fault.is_link else 1
+                runs = 6 if len(set(nodes).intersection(victim)) > 1 and fault.is_zone else 1
                 starts = (shift + number / len(victims) + run / runs for run in range(runs))
                 found += [Case(name, fault_name, victim, seed, int(100 * start) % 100) for start in starts]
     return found
@@ -166,7 +166,7 @@ class _Run:
         world.run_until(start_s + _LOAD_S)
         self._stop_writers()
         world.run_until(start_s + _OBSERVED_S)
-        world.wait_until_resolved(lambda: self._pending(case.victim), BOUND_S, 0.5)
+        world.wait_until_resolved(lambda: self._pending(case.victim, is_zone=fault.is_zone), BOUND_S, 0.5)
         workloads = self.activity.workloads
         # A job that waits must not hold up other changes to the catalog.
         workloads.complete({self.probes: self.probes.make_table("last", ("k",))}, BOUND_S, "create a table")
@@ -176,10 +176,15 @@ class _Run:
         if self.new_terms() > TERMS_MAX:
             raise world.violation(f"the terms went from {self._terms_before} to {self._terms()}")
 
-    def _pending(self, victim: Victim) -> str:
+    def _pending(self, victim: Victim, *, is_zone: bool = False) -> str:
         if (reason := next(self.activity.pending(), "")) or self.activity.has_job_ended():
             return reason
+        if is_zone and any(partition.target_replicas for partition in self.activity.catalog.partitions):
+            return "a move has been neither finished nor cancelled"
         needed = set(victim).intersection(self.activity.needs)
+        if needed and is_zone and self.activity.may_be_cancelled:
+            self.situations.append(CANCELLED)
+            return ""
         if needed and any(job.node in needed for job in ClusterSnapshot(self.cluster, None).waiting_jobs):
             self.situations.append(WAITS)
             return ""
@@ -193,11 +198,6 @@ class _Run:
     def new_terms(self) -> int:
         """Return the most terms that one group has started since the fault."""
         return max(term - self._terms_before.get(number, 1) for number, term in self._terms().items())
-
-    def has_lost_two_of_four_voters(self, victim: Victim) -> bool:
-        replicas = [one for process in self.activity.home.context.processes() for one in process.host.replicas.values()]
-        voters = [set(replica.group.membership.voters) for replica in replicas]
-        return any(len(one) == 4 and len(one & {*victim, *self.activity.lost}) == 2 for one in voters)
 
 
 @cache
@@ -218,8 +218,6 @@ def run_case(case: Case, trace: Trace | None = None) -> SeedOutcome:
                 run.execute(case, steps[case.start * len(steps) // 100])
             except Violation as error:
                 violation = str(error)
-                if not FAULTS[case.fault].is_link and run.has_lost_two_of_four_voters(case.victim):
-                    run.situations.append(FOUR_VOTERS)
             counts = {"gap_ms": round(1000 * run.probes.longest_gap_s), "terms": run.new_terms()}
     return SeedOutcome(
         seed=case.seed, violation=violation, virtual_s=run.world.now, counts=counts, situations=run.situations

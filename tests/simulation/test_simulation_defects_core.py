@@ -9,6 +9,7 @@ import pytest
 from node.background import replica_mover
 from node.machine.state import PartitionState
 from node.storage import identity
+from replication import membership
 from replication.log.journal import GroupJournal
 from replication.raft import leader
 from replication.raft.election import Election
@@ -17,6 +18,7 @@ from replication.raft.members import Members
 from replication.raft.replica import RaftReplica
 from replication.raft.replicator import Replicator
 from simulation.run import run_seed
+from topology.base.quorum import is_quorum
 from topology.base.ring import PARTITIONS_MAX
 
 pytestmark = [pytest.mark.simulation, pytest.mark.rotating("simulation", separate=True)]
@@ -85,6 +87,14 @@ def change_two_members_at_once(patch):
     patch.setattr(Members, "is_committed", property(lambda self: True))
 
 
+def count_only_the_new_voters_of_a_move(patch):
+    patch.setattr(membership, "is_quorum", lambda nodes, voters, pair: is_quorum(nodes, set(voters) - set(pair[:1])))
+
+
+def give_the_old_and_the_new_voter_a_vote_each(patch):
+    patch.setattr(membership, "is_quorum", lambda nodes, voters, pair: is_quorum(nodes, voters))
+
+
 def install_snapshots_without_members(patch):
     original = GroupJournal.reset
 
@@ -123,6 +133,8 @@ DEFECTS = {
     start_an_empty_disk_without_marks: "voted for|without committed entry|without a rebuild",
     vote_twice: "voted for",
     change_two_members_at_once: "was committed right after",
+    count_only_the_new_voters_of_a_move: "which is synced only on",
+    give_the_old_and_the_new_voter_a_vote_each: "with a majority healed",
     install_snapshots_without_members: "uses .* at commit .* rather than",
     move_a_parent_right_after_its_split: "before its child",
     leave_the_data_of_deleted_replicas: "that no replica uses|of which it has no replica",

@@ -10,7 +10,7 @@ import pytest
 from simulation.matrix.__main__ import PAGE, main, table
 from simulation.matrix.activities import ACTIVITIES
 from simulation.matrix.faults import FAULTS
-from simulation.matrix.run import FOUR_VOTERS, WAITS, Case, cases, run_case
+from simulation.matrix.run import CANCELLED, WAITS, Case, cases, run_case
 from simulation.outcome import SeedOutcome
 
 pytestmark = [pytest.mark.simulation, pytest.mark.fast]
@@ -46,10 +46,9 @@ def test_snapshot_over_a_cut_link_is_reported_as_waiting() -> None:
 
 
 @pytest.mark.slow
-def test_az_failure_with_four_voters_is_reported_as_a_known_limit() -> None:
-    selected = [one for one in cases(1) if one[:3] == ("move", "az-killed", ("n1", "n4", "r1"))]
-    failures = [outcome for outcome in map(run_case, selected) if outcome.violation]
-    assert {tuple(outcome.situations) for outcome in failures} == {(FOUR_VOTERS,)}
+def test_a_move_within_a_failed_az_is_cancelled_or_finished() -> None:
+    outcomes = [run_case(case("move", "az-killed", "n1", "n4", "r1", start=start)) for start in (0, 33)]
+    assert [(outcome.violation, outcome.situations) for outcome in outcomes] == [("", [CANCELLED]), ("", [])]
 
 
 def test_run_fails_when_a_partition_loses_its_majority() -> None:
@@ -70,7 +69,7 @@ def test_every_excuse_of_the_checks_has_a_row_in_the_known_limits() -> None:
     sources = " ".join(path.read_text() for path in (PAGE.parents[2] / "simulation").rglob("*.py"))
     named = set(re.findall(r'known\s+limit\s+"([^"]+)"', sources, re.IGNORECASE))
     listed = set(re.findall(r"^\| ([^|]+) \|", PAGE.read_text().partition("## Known limits")[2], re.MULTILINE))
-    assert FOUR_VOTERS in named
+    assert "No majority" in named
     assert named <= listed
 
 
@@ -82,12 +81,12 @@ def test_table_shows_the_worst_run_and_never_shows_a_failure_as_a_pass() -> None
     outcomes = {
         case("move", "node-killed", "n1"): outcome(700, 1),
         case("move", "node-killed", "n4"): outcome(200, 2, WAITS),
-        case("move", "az-killed", "n1", "n4"): outcome(2200, 0, FOUR_VOTERS, violation="no writes"),
+        case("move", "az-killed", "n1", "n4"): outcome(200, 0, CANCELLED),
         case("move", "az-killed", "n3"): outcome(300, 1),
         case("move", "link-cut", "n1", "n2"): outcome(200, 0, violation="the job has not ended"),
         case("move", "link-cut", "n1", "n3"): outcome(200, 0),
     }
-    assert table(outcomes).splitlines()[2] == f"| `move` | 0.7 / 2, waits | 0.3 / 1, {FOUR_VOTERS} | **failed** |"
+    assert table(outcomes).splitlines()[2] == "| `move` | 0.7 / 2, waits | 0.3 / 1, cancelled | **failed** |"
 
 
 @pytest.mark.slow
