@@ -10,14 +10,20 @@ import enum
 import struct
 import zlib
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from replication.membership import Membership, from_wire, to_wire
 from wire import partition_messages, replication_pb2
 from wire.partition_messages import PartitionMessage
 
-# Payload, index and term. The payload is never empty, because its first byte is pysyncobj's command type.
-LogEntry = tuple[bytes, int, int]
+
+class LogEntry(NamedTuple):
+    """An entry of a group's log. pysyncobj reads the fields by position."""
+
+    # Never empty, because its first byte is pysyncobj's command type.
+    command: bytes
+    index: int  # type: ignore[assignment]  # hides the method tuple.index
+    term: int
 
 
 class Kind(enum.IntEnum):
@@ -234,12 +240,12 @@ def encode_into(frame: replication_pb2.PeerFrame, group: int, message: PeerMessa
         sent_at=message.sent_at,
     )
     if entries:
-        payloads = [entry[0] for entry in entries]
+        payloads = [entry.command for entry in entries]
         target.payloads.extend(payloads)
         size += sum(map(len, payloads))
         # Terms never decrease along a log, so checking the first and the last entry is enough.
-        if entries[0][2] != message.term or entries[-1][2] != message.term:
-            target.entry_terms.extend([entry[2] for entry in entries])
+        if entries[0].term != message.term or entries[-1].term != message.term:
+            target.entry_terms.extend([entry.term for entry in entries])
     if message.chunk:
         target.chunk = message.chunk
         target.checksum = zlib.crc32(message.chunk)
@@ -298,9 +304,9 @@ def decode(source: replication_pb2.RaftMessage) -> PeerMessage:
         if terms:
             if len(terms) != len(payloads):
                 raise CorruptMessage("the number of terms differs from the number of entries")
-            message.entries = [(payload, first + i, terms[i]) for i, payload in enumerate(payloads)]
+            message.entries = [LogEntry(payload, first + i, terms[i]) for i, payload in enumerate(payloads)]
         else:
-            message.entries = [(payload, first + i, term) for i, payload in enumerate(payloads)]
+            message.entries = [LogEntry(payload, first + i, term) for i, payload in enumerate(payloads)]
     if kind in _WITH_CHUNK:
         message.chunk = source.chunk
         if message.chunk and zlib.crc32(message.chunk) != source.checksum:

@@ -310,7 +310,7 @@ class Checks:
         """Check State Machine Safety and Log Matching: all replicas agree on every committed entry."""
         replica = seen.replica
         entries = replica.journal.entries
-        first, commit = entries[0][1], replica.commit_index
+        first, commit = entries[0].index, replica.commit_index
         start = max(first, seen.commit_checked) + 1
         for payload, index, term in entries[start - first : commit + 1 - first]:
             entry_id = (term, zlib.crc32(payload))
@@ -355,13 +355,13 @@ class Checks:
         self._leaders[group_id, term] = node_id
         self.elections += 1
         entries = replica.journal.entries
-        first, last = entries[0][1], entries[-1][1]
+        first, last = entries[0].index, entries[-1].index
         for index in range(first + 1, self._last_committed[group_id] + 1):
             agreed = self._committed.get((group_id, index))
             if agreed is None or self._committed_by[group_id, index] > term:
                 # A candidate that was paused may win a term that is already over. It cannot commit anything.
                 continue
-            own = (entries[index - first][2], zlib.crc32(entries[index - first][0])) if index <= last else None
+            own = (entries[index - first].term, zlib.crc32(entries[index - first].command)) if index <= last else None
             if own != agreed:
                 raise self._world.violation(f"{name} leads term {term} without committed entry {index}: has {own}")
 

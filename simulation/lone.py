@@ -143,7 +143,7 @@ class Lone:
         self, term: int, index: int, log_term: int, terms: list[int], commit: int = 1, sender: str = "n2"
     ) -> None:
         """Deliver an append with one entry for each of `terms`, following (`index`, `log_term`), and run a turn."""
-        entries: list[LogEntry] = [(b"\x00e%d" % (index + 1 + i), index + 1 + i, t) for i, t in enumerate(terms)]
+        entries = [LogEntry(b"\x00e%d" % (index + 1 + i), index + 1 + i, t) for i, t in enumerate(terms)]
         self.receive(Kind.APPEND, term, sender, index=index, log_term=log_term, commit_index=commit, entries=entries)
         self.tick()
 

@@ -64,7 +64,7 @@ class EventualReads:
         """Serve, reject or queue a read. Return True if it was queued and the partition needs a turn."""
         group = self._group
         # A replica that holds back entries for a hung disk would return ever older items, and no new stream records.
-        is_stuck = self._disk_reads.is_rejecting and group.held_entries > 0
+        is_stuck = self._disk_reads.is_rejecting and group.blocked_entries > 0
         if is_stuck or group.journal.is_rebuilding or not group.members.is_voter:
             session.refuse(operation.id, data_pb2.UNAVAILABLE)
             return False

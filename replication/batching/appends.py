@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from replication.batching.heartbeats import ALL_GROUPS
-from replication.messages import SHARED_ACKNOWLEDGEMENT, SHARED_APPEND, Kind, Message
+from replication.messages import SHARED_ACKNOWLEDGEMENT, SHARED_APPEND, Kind, LogEntry, Message
 from replication.raft.replica import RaftReplica
 
 
@@ -83,7 +83,7 @@ class SharedAppends:
                 log_term=log_term,
                 commit_index=commit_index,
                 sent_at=sent_at,
-                entries=[(payload, index + 1, term)],
+                entries=[LogEntry(payload, index + 1, term)],
             )
             self._deliver(sender, group_id, append)
         if records:

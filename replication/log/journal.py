@@ -112,21 +112,21 @@ class GroupJournal(Journal):
     def _load(self) -> None:
         store, group_id = self._store, self._group_id
         self._term, self._vote = decode_hard_state(store.get(Family.META, hard_state_key(group_id)), group_id)
-        self.entries.append((b"\x01", *decode_base(store.get(Family.META, base_key(group_id)), group_id)))
+        self.entries.append(LogEntry(b"\x01", *decode_base(store.get(Family.META, base_key(group_id)), group_id)))
         for key, record in store.scan(Family.LOG, *log_range(group_id)):
             command, index, term = decode_log_entry(key, record)
-            last = self.entries[-1][1]
+            last = self.entries[-1].index
             if index <= last:
                 continue  # left over from a truncation whose range deletion was not written
             if index != last + 1:
                 raise JournalCorrupt(f"group {group_id}: gap in the log: entry {index} follows {last}")
-            self.entries.append((command, index, term))
+            self.entries.append(LogEntry(command, index, term))
             self.payload_bytes += len(command)
             if command[0] == MEMBERSHIP:
                 self._add_membership(command, index)
 
     def _cache_ends(self) -> None:
-        self.first_index = self.entries[0][1]
+        self.first_index = self.entries[0].index
         _, self.last_index, self.last_term = self.entries[-1]
 
     @property
@@ -148,7 +148,7 @@ class GroupJournal(Journal):
 
     def term_at(self, index: int) -> int:
         """The term of the entry at `index`, which must be between the base and the last entry."""
-        return self.last_term if index == self.last_index else self.entries[index - self.first_index][2]
+        return self.last_term if index == self.last_index else self.entries[index - self.first_index].term
 
     # ------------------------------------------------------------------ members
     @property
@@ -202,7 +202,7 @@ class GroupJournal(Journal):
 
     # ------------------------------------------------------------------ the engine's interface
     def add(self, command: bytes, idx: int, term: int) -> None:
-        self.entries.append((command, idx, term))
+        self.entries.append(LogEntry(command, idx, term))
         self.last_index, self.last_term = idx, term
         self.payload_bytes += len(command)
         if command[0] == MEMBERSHIP:
@@ -219,8 +219,8 @@ class GroupJournal(Journal):
         """Remove the tail of the log. `entryFrom` is a position in `entries`, not a log index."""
         if entryFrom >= len(self.entries):
             return
-        index = self.entries[entryFrom][1]
-        self.payload_bytes -= sum(len(entry[0]) for entry in self.entries[entryFrom:])
+        index = self.entries[entryFrom].index
+        self.payload_bytes -= sum(len(entry.command) for entry in self.entries[entryFrom:])
         start, end = LOG_KEY.pack(self._group_id, index), LOG_KEY.pack(self._group_id, self.last_index + 1)
         self._store.delete_range(Family.LOG, start, end)
         del self.entries[entryFrom:]
@@ -242,19 +242,19 @@ class GroupJournal(Journal):
         self._store.delete_range(Family.LOG, start, end)
         put_base(self._store, self._group_id, index, term)
         self._fold_memberships(self.membership_at(index))
-        self.payload_bytes -= sum(len(entry[0]) for entry in self.entries[1 : entryTo + 1])
-        self.entries[: entryTo + 1] = [(b"\x01", index, term)]
+        self.payload_bytes -= sum(len(entry.command) for entry in self.entries[1 : entryTo + 1])
+        self.entries[: entryTo + 1] = [LogEntry(b"\x01", index, term)]
         self._cache_ends()
 
     def reset(self, index: int, term: int, membership: Membership) -> None:
         """Restart the log after a snapshot at (`index`, `term`). Later entries are kept if the log has that entry."""
         position = index - self.first_index
-        if 0 <= position < len(self.entries) and self.entries[position][2] == term:
+        if 0 <= position < len(self.entries) and self.entries[position].term == term:
             self.deleteEntriesTo(position)
         else:
             self._release(index)
             self.deleteEntriesFrom(1)
-            self.entries[0] = (b"\x01", index, term)
+            self.entries[0] = LogEntry(b"\x01", index, term)
             self._cache_ends()
             self.payload_bytes = 0
             put_base(self._store, self._group_id, index, term)

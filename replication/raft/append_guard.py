@@ -34,18 +34,18 @@ def check_append(
     log: Sequence[LogEntry], commit_index: int, index: int, log_term: int, entries: Sequence[LogEntry]
 ) -> AppendDecision:
     """Compare an append of `entries` after (`index`, `log_term`) with `log`, whose first element is the base."""
-    base = log[0][1]
-    last = log[-1][1]
+    base = log[0].index
+    last = log[-1].index
     if index < base:
         # Everything up to the base is committed, so it matches the leader's log.
         covered = min(base - index, len(entries))
         entries = entries[covered:]
         if index + covered < base:
             entries = ()
-        index, log_term = base, log[0][2]
+        index, log_term = base, log[0].term
     if index > last:
         return AppendDecision(AppendAction.REJECT, index, retry_index=last + 1)
-    if log[index - base][2] != log_term:
+    if log[index - base].term != log_term:
         if index <= commit_index:
             return AppendDecision(AppendAction.CONFLICT, index)
         return AppendDecision(AppendAction.REJECT, index, retry_index=_start_of_term(log, index - base, commit_index))
@@ -54,7 +54,7 @@ def check_append(
     while (
         matching < len(entries)
         and position + matching < len(log)
-        and log[position + matching][2] == entries[matching][2]
+        and log[position + matching].term == entries[matching].term
     ):
         matching += 1
     matched_index = index + matching
@@ -65,14 +65,14 @@ def check_append(
     return AppendDecision(
         AppendAction.APPEND,
         matched_index,
-        log_term=log[matched_index - base][2],
+        log_term=log[matched_index - base].term,
         entries=entries[matching:] if matching else entries,
     )
 
 
 def _start_of_term(log: Sequence[LogEntry], position: int, commit_index: int) -> int:
     """Return the first uncommitted index of the term at `position`, so that one round trip skips a diverged term."""
-    term = log[position][2]
-    while position > 1 and log[position - 1][2] == term and log[position - 1][1] > commit_index:
+    term = log[position].term
+    while position > 1 and log[position - 1].term == term and log[position - 1].index > commit_index:
         position -= 1
-    return log[position][1]
+    return log[position].index

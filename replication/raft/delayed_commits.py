@@ -18,29 +18,29 @@ class DelayedCommits:
     def __init__(self) -> None:
         self.delay_s = 0.0
         # For each step, oldest first: when its first commit arrived, and its last index.
-        self._held: deque[tuple[float, int]] = deque()
+        self._steps: deque[tuple[float, int]] = deque()
 
     def set_delay(self, delay_s: float) -> None:
         self.delay_s = delay_s
 
     @property
     def next_at(self) -> float:
-        """When the next commits are due, or infinity if none are held."""
-        return self._held[0][0] + self.delay_s * (1 + 1 / _STEPS) if self._held else math.inf
+        """When the next commits are due, or infinity if none are delayed."""
+        return self._steps[0][0] + self.delay_s * (1 + 1 / _STEPS) if self._steps else math.inf
 
-    def hold(self, index: int, now: float) -> None:
-        """Hold the commits up to `index`, which have just arrived."""
-        held = self._held
-        if held and index <= held[-1][1]:
+    def add(self, index: int, now: float) -> None:
+        """Delay the commits up to `index`, which have just arrived."""
+        steps = self._steps
+        if steps and index <= steps[-1][1]:
             return
-        if held and now - held[-1][0] < self.delay_s / _STEPS:
-            held[-1] = (held[-1][0], index)
+        if steps and now - steps[-1][0] < self.delay_s / _STEPS:
+            steps[-1] = (steps[-1][0], index)
         else:
-            held.append((now, index))
+            steps.append((now, index))
 
     def take_due(self, now: float) -> int:
         """Remove the commits that are due and return their last index, or 0 if none are due."""
         index = 0
-        while self._held and self.next_at <= now:
-            index = self._held.popleft()[1]
+        while self._steps and self.next_at <= now:
+            index = self._steps.popleft()[1]
         return index

@@ -227,7 +227,7 @@ class Engine(syncobj.SyncObj):
         if index > self.commit_index:
             self.commit_index = index
 
-    def withhold_commits_after(self, index: int) -> None:
+    def delay_commits_after(self, index: int) -> None:
         """Lower the commit index to `index` in order to delay commits. `index` must not be below the applied index."""
         self.commit_index = index
 
@@ -235,10 +235,10 @@ class Engine(syncobj.SyncObj):
         """Treat everything up to `index` as committed and applied, after the state machine was replaced."""
         self.commit_index = self.applied_index = index
 
-    def apply_committed(self, on_applied: Callable[[int, object], None] | None = None, held: int = 0) -> None:
-        """Apply the committed entries in order, except the last `held`. `on_applied` gets each index and result."""
+    def apply_committed(self, on_applied: Callable[[int, object], None] | None = None, blocked: int = 0) -> None:
+        """Apply the committed entries in order, except the last `blocked`. `on_applied` gets each index and result."""
         entries, first = self._journal.entries, self._journal.first_index
-        for position in range(self.applied_index + 1 - first, self.commit_index - held + 1 - first):
+        for position in range(self.applied_index + 1 - first, self.commit_index - blocked + 1 - first):
             command, index, _ = entries[position]
             result: object = None
             if command[:1] == REGULAR:

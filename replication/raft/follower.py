@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from replication.group import ReplicaParts
 from replication.log.journal import MEMBERSHIP
-from replication.messages import Kind, Message
+from replication.messages import Kind, LogEntry, Message
 from replication.raft.append_guard import AppendAction, check_append
 from replication.raft.delayed_commits import DelayedCommits
 from replication.raft.election import Election
@@ -139,7 +139,7 @@ class Follower:
             return False
         now = self._parts.monotonic()
         self._election.heard_from_leader(now)
-        self._engine.append_to_end(((payload, index + 1, term),), commit_index, now)
+        self._engine.append_to_end((LogEntry(payload, index + 1, term),), commit_index, now)
         return True
 
     def on_shared_heartbeat(self, leader: str, term: int, index: int, received_at: float) -> bool:
@@ -189,8 +189,8 @@ class Follower:
         journal = self._journal
         ratio = length_ratio(len(journal), journal.payload_bytes, self._parts.settings)
         if not journal.is_rebuilding and ratio <= RATIO_FOR_ABSENT_MAX:
-            self.delayed_commits.hold(self._engine.commit_index, self._parts.monotonic())
-            self._engine.withhold_commits_after(index)
+            self.delayed_commits.add(self._engine.commit_index, self._parts.monotonic())
+            self._engine.delay_commits_after(index)
 
     def release_commits(self, now: float) -> None:
         """Release the delayed commits that are due at `now`."""
@@ -250,7 +250,7 @@ class Follower:
     def _request_rebuild(self, leader: str, message: Message) -> None:
         """Ask the leader for the grant that ends the rebuild, unless a request was sent recently."""
         term = self._engine.term
-        self._rebuild.received(len(message.chunk) + sum([len(entry[0]) for entry in message.entries]))
+        self._rebuild.received(len(message.chunk) + sum([len(entry.command) for entry in message.entries]))
         if self._rebuild.start_request(self._parts.monotonic(), term):
             self._members.send(leader, Message(Kind.REBUILD_REQUEST, term, nonce=self._journal.rebuild_nonce or 0))
 
@@ -269,7 +269,7 @@ class Follower:
         matched_index = self._rebuild.complete_index(engine.term, engine.applied_index)
         if leader is None or matched_index is None:
             return
-        # The lost disk may have held a vote in this term. Recording a vote for the leader prevents a second vote.
+        # The lost disk may have stored a vote in this term. Recording a vote for the leader prevents a second vote.
         engine.set_term(engine.term, voted_for=leader)
         self._journal.clear_rebuild_mark()
         self._snapshot_response = None  # it says that this replica is being rebuilt

@@ -19,8 +19,8 @@ SLOW_S: Final = 0.05
 PROBE_RETRY_S: Final = 0.5
 # A follower that lacks at most this many entries can take over the leadership with only a short pause in writes.
 NEARLY_CAUGHT_UP_ENTRIES: Final = 256
-# At most this many entries are held back. More would fill a message anyway, and a lagging follower must catch up.
-_HELD_ENTRIES_MAX: Final = 128
+# At most this many entries wait in a batch. More would fill a message anyway, and a lagging follower must catch up.
+_BATCHED_ENTRIES_MAX: Final = 128
 _PHASES: Final = 3
 # The size of an entry on the wire, without its payload.
 _ENTRY_OVERHEAD_BYTES: Final = 16
@@ -46,7 +46,7 @@ class Progress:
         self.probe_outstanding = False
         self._probe_sent_at = 0.0
         # Whether new entries wait for the next period (`period_start`), because no commit depends on this follower.
-        self.is_held = False
+        self.is_batching = False
         # Whether routers read from the follower, so that it needs entries and commits without delay.
         self.serves_reads = False
         self.sent_commit_index = 0
@@ -112,7 +112,7 @@ class Progress:
 
         `log[0]` is the base of the log, and `next_index` must be above it.
         """
-        is_caught_up = self.next_index > log[-1][1]
+        is_caught_up = self.next_index > log[-1].index
         if self.is_probing:
             if self.probe_outstanding and (is_caught_up or now - self._probe_sent_at < PROBE_RETRY_S):
                 return None
@@ -120,13 +120,13 @@ class Progress:
             self._probe_sent_at = now
         elif is_caught_up or self.is_window_full(settings):
             return None
-        start = stop = self.next_index - log[0][1]
+        start = stop = self.next_index - log[0].index
         size = 0
         while stop < len(log) and size < settings.append_bytes_max:
-            size += len(log[stop][0]) + _ENTRY_OVERHEAD_BYTES
+            size += len(log[stop].command) + _ENTRY_OVERHEAD_BYTES
             stop += 1
         _, index, log_term = log[start - 1]
-        self.entries_sent(log[stop - 1][1], size, commit_index, now)
+        self.entries_sent(log[stop - 1].index, size, commit_index, now)
         return Message(
             Kind.APPEND,
             term,
@@ -142,31 +142,31 @@ class Progress:
         self.in_flight_bytes += size_bytes
         self.entries_sent_at = now
         self.sent_commit_index = commit_index
-        self.is_held = False
+        self.is_batching = False
         if not self.is_probing:
             self.next_index = last_index + 1
 
     def commit_sent(self, commit_index: int) -> None:
         self.sent_commit_index = commit_index
 
-    def try_to_hold(self, log: Sequence[LogEntry], period_start: float, settings: ReplicationSettings) -> bool:
-        """Try to delay this follower's new entries until the next heartbeat period. Returns whether they are delayed.
+    def try_to_batch(self, log: Sequence[LogEntry], period_start: float, settings: ReplicationSettings) -> bool:
+        """Try to batch this follower's new entries until the next heartbeat period. Returns whether they are batched.
 
-        The first append of each period is never delayed. Batching the rest saves work, because a message, a turn and a
+        The first append of each period is sent at once. Batching the rest saves work, because a message, a turn and a
         sync cost the follower the same however many entries they cover.
         """
-        held_entries = log[-1][1] - self.next_index + 1
-        self.is_held = (
+        batched_entries = log[-1].index - self.next_index + 1
+        self.is_batching = (
             not self.is_probing
             and self.entries_sent_at >= period_start
-            and held_entries <= _HELD_ENTRIES_MAX
+            and batched_entries <= _BATCHED_ENTRIES_MAX
             # Under load, the entries of a partition have similar sizes.
-            and held_entries * len(log[-1][0]) <= settings.append_bytes_max
+            and batched_entries * len(log[-1].command) <= settings.append_bytes_max
         )
-        return self.is_held
+        return self.is_batching
 
-    def release(self) -> None:
-        self.is_held = False
+    def end_batch(self) -> None:
+        self.is_batching = False
 
     def expedite(self) -> None:
         """Treat the follower as if routers read from it, until its next acknowledgement."""

@@ -60,7 +60,7 @@ class RaftReplica:
         self._share: ShareAppend | None = None
         self._on_leadership_lost: Callable[[], None] = lambda: None
         self._last_ready_index: Callable[[], int] | None = None
-        self._held_at_last_apply = 0
+        self._blocked_at_last_apply = 0
 
     def share_appends(self, share: ShareAppend) -> None:
         """Send single entries through `share` from now on. Every node of the cluster must support shared appends."""
@@ -92,9 +92,9 @@ class RaftReplica:
         return self.engine.applied_index
 
     @property
-    def held_entries(self) -> int:
-        """The number of committed entries that the gate holds back. A snapshot may have replaced them."""
-        return min(self._held_at_last_apply, self.engine.commit_index - self.engine.applied_index)
+    def blocked_entries(self) -> int:
+        """The number of committed entries that the gate blocks. A snapshot may have replaced them."""
+        return min(self._blocked_at_last_apply, self.engine.commit_index - self.engine.applied_index)
 
     @property
     def membership(self) -> Membership:
@@ -247,8 +247,8 @@ class RaftReplica:
         target has the whole log.
         """
         if self.leader is not None:
-            may_hold = not to_all and (is_busy or self.parts.settings.shares_cores)
-            self.leader.replicator.ship(self._share, may_hold=may_hold)
+            may_batch = not to_all and (is_busy or self.parts.settings.shares_cores)
+            self.leader.replicator.ship(self._share, may_batch=may_batch)
 
     def batch_written(self) -> None:
         """Start the requested snapshots, now that the store contains exactly the applied entries."""
@@ -269,30 +269,30 @@ class RaftReplica:
             self.leader.commit()
         applied_index = self.engine.applied_index
         if self.engine.commit_index > applied_index:
-            self._apply(self._entries_to_hold())
+            self._apply(self._entries_to_block())
         return self.engine.applied_index > applied_index
 
-    def _entries_to_hold(self) -> int:
-        """The number of committed entries that the gate holds back. While the log is too long, it must shrink."""
+    def _entries_to_block(self) -> int:
+        """The number of committed entries that the gate blocks. While the log is too long, it must shrink."""
         if self.is_ready_leader or self._last_ready_index is None:
             return 0
-        held, journal = max(0, self.engine.commit_index - self._last_ready_index()), self.journal
-        is_growing = held > 0 and self.leader is None
+        blocked, journal = max(0, self.engine.commit_index - self._last_ready_index()), self.journal
+        is_growing = blocked > 0 and self.leader is None
         if is_growing and length_ratio(len(journal), journal.payload_bytes, self.parts.settings) > RATIO_FOR_ABSENT_MAX:
-            held = min(held, max(0, self.held_entries - 1))
-        return held
+            blocked = min(blocked, max(0, self.blocked_entries - 1))
+        return blocked
 
-    def _apply(self, held: int = 0) -> None:
-        self._held_at_last_apply = held
-        self.engine.apply_committed(None if self.leader is None else self.leader.entry_applied, held)
+    def _apply(self, blocked: int = 0) -> None:
+        self._blocked_at_last_apply = blocked
+        self.engine.apply_committed(None if self.leader is None else self.leader.entry_applied, blocked)
 
     def apply_now(self, start: bytes) -> bool:
         """If the payload of an unapplied entry begins with `start`, apply every committed entry and return True.
 
-        Call it only on a follower. It also applies the entries that are being delayed or held back.
+        Call it only on a follower. It also applies the entries that are delayed or blocked.
         """
         command, unapplied = REGULAR + start, self.journal.last_index - self.applied_index
-        if not any(entry[0].startswith(command) for entry in islice(reversed(self.journal.entries), unapplied)):
+        if not any(entry.command.startswith(command) for entry in islice(reversed(self.journal.entries), unapplied)):
             return False
         self.follower.release_commits(math.inf)
         self._apply()
@@ -478,7 +478,7 @@ class RaftReplica:
                 self._receive_transfer_message(sender, message)
 
     def _receive_transfer_message(self, sender: str, message: Message) -> None:
-        election, is_behind = self.election, self.held_entries > NEARLY_CAUGHT_UP_ENTRIES
+        election, is_behind = self.election, self.blocked_entries > NEARLY_CAUGHT_UP_ENTRIES
         match message.kind:
             case Kind.TRANSFER_CHECK:
                 election.on_transfer_check(sender, message, is_behind=is_behind)

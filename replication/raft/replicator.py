@@ -117,7 +117,7 @@ class Replicator:
             self._waits_for_sync = True
         if serves_reads:
             self._notify_of_commit(progress)
-        if progress.next_index <= self._journal.last_index and not progress.is_held:
+        if progress.next_index <= self._journal.last_index and not progress.is_batching:
             self._send_appends(progress, now)
 
     def rejected(self, progress: Progress, index: int, retry_index: int, now: float) -> None:
@@ -137,10 +137,10 @@ class Replicator:
         return self.quorum_index() > self._engine.commit_index
 
     # ------------------------------------------------------------------ appends
-    def ship(self, share: ShareAppend | None, *, may_hold: bool) -> None:
+    def ship(self, share: ShareAppend | None, *, may_batch: bool) -> None:
         """Send the new entries and commits to the followers.
 
-        With `may_hold`, a follower gets its entries only once per heartbeat interval, unless its acknowledgement is
+        With `may_batch`, a follower gets its entries only once per heartbeat interval, unless its acknowledgement is
         needed to commit them or routers read from it.
         """
         parts, journal, now = self._parts, self._journal, self._parts.monotonic()
@@ -149,11 +149,11 @@ class Replicator:
             self._schedule_heartbeat(now)
         followers, last_index = self.followers, journal.last_index
         behind = [followers[peer] for peer in self._members.peers if followers[peer].next_index <= last_index]
-        preferred = self.preferred_follower(now) if behind and may_hold else None
+        preferred = self.preferred_follower(now) if behind and may_batch else None
         for progress in behind:
             if preferred is not None and progress.peer != preferred and not progress.serves_reads:
                 start = period_start(parts.group_id, now, parts.settings.heartbeat_s)
-                if progress.try_to_hold(journal.entries, start, parts.settings):
+                if progress.try_to_batch(journal.entries, start, parts.settings):
                     continue
             if share is None or not self._share_append(progress, now, share):
                 self._send_appends(progress, now)
@@ -183,7 +183,7 @@ class Replicator:
     def _send_appends(self, progress: Progress, now: float, *, is_heartbeat: bool = False) -> None:
         """Send as many entries as flow control allows. With `is_heartbeat`, send an empty append if there are none."""
         engine, journal, members, peer = self._engine, self._journal, self._members, progress.peer
-        progress.release()
+        progress.end_batch()
         # A learner never campaigns, so it must not be the only member with this term's entry (docs/decisions/0013).
         must_wait = engine.applied_index < self.noop_index and peer in members.membership.learners
         if must_wait or peer not in members.connected:

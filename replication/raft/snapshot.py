@@ -81,7 +81,7 @@ class SnapshotSender:
         # Totals so far, for progress reports.
         self.sent_bytes = 0
         self.read_pairs = _PairCounter()
-        # The speed limit holds back the next chunk until this time.
+        # The speed limit postpones the next chunk until this time.
         self.due_at = now
         self._chunks = encode_pairs(self.read_pairs.counted(machine.snapshot()), settings.snapshot_chunk_bytes)
         self._next_chunk: bytes | None = next(self._chunks)

@@ -267,7 +267,7 @@ def test_held_commits_are_released_after_the_delay() -> None:
     late = DelayedCommits()
     late.delay_s = 1.0
     for step in range(1000):
-        late.hold(step + 1, step / 1000)
+        late.add(step + 1, step / 1000)
     assert late.take_due(0.99) == 0
     assert 450 <= late.take_due(1.5) <= 500
     assert len(late._held) <= 65

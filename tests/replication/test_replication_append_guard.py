@@ -14,11 +14,11 @@ pytestmark = pytest.mark.unit
 
 def log_of(first: int, terms: list[int]) -> list[LogEntry]:
     """A log whose base has index `first` and the first of `terms`."""
-    return [(b"p%d" % (first + i), first + i, term) for i, term in enumerate(terms)]
+    return [LogEntry(b"p%d" % (first + i), first + i, term) for i, term in enumerate(terms)]
 
 
 def entries_of(after: int, terms: list[int]) -> list[LogEntry]:
-    return [(b"p%d" % (after + 1 + i), after + 1 + i, term) for i, term in enumerate(terms)]
+    return [LogEntry(b"p%d" % (after + 1 + i), after + 1 + i, term) for i, term in enumerate(terms)]
 
 
 # The base is entry 1 (term 0). Entries 2 and 3 have term 1, and entries 4 and 5 have term 2.

@@ -12,7 +12,7 @@ import grpc.aio
 import pytest
 from stream_servers import SERVERS
 
-from replication.messages import Kind, Message
+from replication.messages import Kind, LogEntry, Message
 from replication.transport.grpc import PeerLink, PeerLinks, PeerService
 from runtime.pacing import Pacer
 from wire import replication_pb2, services
@@ -232,12 +232,12 @@ def test_messages_arrive_complete_and_in_order() -> None:
             async with dialling(node.address, events) as links:
                 await events.until(lambda: events.told == ["connected n2"])
                 for index in range(3000):
-                    entries = [(b"payload %d" % index, index + 1, 7)]
+                    entries = [LogEntry(b"payload %d" % index, index + 1, 7)]
                     links.send("n2", index % 5, Message(Kind.APPEND, 7, index=index, entries=entries))
                     if index % 100 == 0:
                         await asyncio.sleep(0)
                 await node.events.until(lambda: len(node.events.messages) == 3000)
-            arrived = [(group, message.index, message.entries[0][0]) for _, group, message in node.events.messages]
+            arrived = [(group, message.index, message.entries[0].command) for _, group, message in node.events.messages]
             assert arrived == [(index % 5, index, b"payload %d" % index) for index in range(3000)]
             assert {sender for sender, _, _ in node.events.messages} == {"n1"}
 

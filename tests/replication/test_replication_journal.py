@@ -165,7 +165,7 @@ def test_truncation_keeps_index_and_term_of_the_last_dropped_entry() -> None:
     journal = filled(store, 6, term=2)
     kept = journal[4:]
     journal.deleteEntriesTo(3)
-    assert (journal.first_index, journal.entries[0][2]) == (4, 2)
+    assert (journal.first_index, journal.entries[0].term) == (4, 2)
     assert journal[1:] == kept
     assert journal.payload_bytes == sum(len(entry[0]) for entry in kept)
     store.write_batch()
@@ -187,7 +187,7 @@ def test_a_snapshot_resets_the_log(index: int, term: int, kept: list[int]) -> No
     store = MemoryStore()
     journal = filled(store, 6)
     journal.reset(index, term, journal.membership)
-    assert (journal.first_index, journal.entries[0][2]) == (index, term)
+    assert (journal.first_index, journal.entries[0].term) == (index, term)
     assert [entry[1] for entry in journal[1:]] == kept
     assert journal.payload_bytes == sum(len(entry[0]) for entry in journal[1:])
     journal.add(b"next", journal.last_index + 1, 9)
@@ -373,7 +373,7 @@ class JournalMachine(RuleBasedStateMachine):
     @invariant()
     def its_ends_are_those_of_its_entries(self) -> None:
         journal = self.journal
-        assert journal.first_index == journal.entries[0][1]
+        assert journal.first_index == journal.entries[0].index
         assert journal.ends_with(*journal.entries[-1][1:])
         assert all(journal.term_at(index) == term for _, index, term in journal.entries)
 

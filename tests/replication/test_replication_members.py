@@ -399,7 +399,7 @@ def test_progress_is_reset_for_a_member_that_is_added_again(lone: Lone) -> None:
 
 # ---------------------------------------------------------------------------------------------- a follower's members
 def say_members(lone: Lone, term: int, index: int, log_term: int, membership: Membership, sender: str) -> None:
-    entries: list[LogEntry] = [(entry(membership), index + 1, term)]
+    entries = [LogEntry(entry(membership), index + 1, term)]
     lone.receive(Kind.APPEND, term, sender, index=index, log_term=log_term, commit_index=1, entries=entries)
     lone.tick()
 

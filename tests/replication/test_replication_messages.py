@@ -12,6 +12,7 @@ from replication.messages import (
     SEQUENCE_FIELDS,
     CorruptMessage,
     Kind,
+    LogEntry,
     Message,
     UnknownKind,
     decode,
@@ -47,7 +48,7 @@ def messages(draw: st.DrawFn) -> Message:
         log_term=draw(numbers),
         commit_index=draw(numbers),
         sent_at=draw(st.floats(0, 1e9)),
-        entries=[(payload, index + 1 + i, terms[i]) for i, payload in enumerate(payloads)],
+        entries=[LogEntry(payload, index + 1 + i, terms[i]) for i, payload in enumerate(payloads)],
         chunk=draw(st.binary(max_size=100)) if kind is Kind.SNAPSHOT_CHUNK else b"",
         membership=draw(memberships) if kind is Kind.SNAPSHOT_CHUNK and flag else None,
         **specific,
@@ -88,7 +89,7 @@ def test_several_messages_share_a_frame_in_order() -> None:
 
 
 def test_terms_of_entries_are_sent_only_when_they_differ_from_the_message() -> None:
-    entries = [(b"a", 4, 7), (b"b", 5, 7)]
+    entries = [LogEntry(b"a", 4, 7), LogEntry(b"b", 5, 7)]
     assert not carried(1, Message(Kind.APPEND, 7, index=3, entries=entries)).entry_terms
     assert list(carried(1, Message(Kind.APPEND, 8, index=3, entries=entries)).entry_terms) == [7, 7]
 
@@ -105,7 +106,7 @@ def test_a_damaged_chunk_is_refused(chunk: bytes, data: st.DataObject) -> None:
 
 
 def test_entries_without_their_terms_are_refused() -> None:
-    raw = carried(1, Message(Kind.APPEND, 8, index=3, entries=[(b"a", 4, 6), (b"b", 5, 7)]))
+    raw = carried(1, Message(Kind.APPEND, 8, index=3, entries=[LogEntry(b"a", 4, 6), LogEntry(b"b", 5, 7)]))
     del raw.entry_terms[1]
     with pytest.raises(CorruptMessage, match="terms"):
         decode(raw)

@@ -10,7 +10,7 @@ from replication.raft.progress import PROBE_RETRY_S, Progress
 
 pytestmark = pytest.mark.unit
 
-LOG: list[LogEntry] = [(b"x" * 10, index, 1) for index in range(5, 21)]
+LOG: list[LogEntry] = [LogEntry(b"x" * 10, index, 1) for index in range(5, 21)]
 SETTINGS = ReplicationSettings(append_bytes_max=50, append_window_entries=6, append_window_bytes=10_000)
 
 

@@ -412,12 +412,12 @@ def test_appends_replace_heartbeats_and_the_deferred_follower_gets_one_per_perio
         lone.sync()
         for peer, message, _ in list(lone.sent):
             sent.append((peer, lone.clock.monotonic() / SETTINGS.heartbeat_s % 1))
-            lone.receive(Kind.APPEND_OK, term, peer, index=message.entries[-1][1])
+            lone.receive(Kind.APPEND_OK, term, peer, index=message.entries[-1].index)
     phases = [phase for peer, phase in sent if peer == "n3"]
     assert phases == [pytest.approx(1 / 3, abs=0.06)] * 10
 
 
-def test_no_entry_is_held_back_during_a_transfer(lone: Lone) -> None:
+def test_no_entry_is_batched_during_a_transfer(lone: Lone) -> None:
     answer_all(lone, lone.elect())
     assert asked_on_a_busy_node(lone) == {"n2"}
     lone.sent.clear()

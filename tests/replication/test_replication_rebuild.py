@@ -7,7 +7,7 @@ import pytest
 from node.storage.in_memory import MemoryStore
 from replication.log.journal import GroupJournal
 from replication.log.marks import UnreadableMark, mark_rebuilding, read_mark
-from replication.messages import Kind
+from replication.messages import Kind, LogEntry
 from replication.outcomes import ProposalOutcome
 from replication.ports import Family
 from replication.raft.rebuild import REPORT_EVERY_S, REQUEST_RETRY_S
@@ -168,7 +168,7 @@ def test_the_mark_is_cleared_in_the_batch_that_completes_the_rebuild() -> None:
     lone = Lone(store=marked_store())
     lone.append(3, 1, 0, [])
     grant(lone, 3, index=2, commit=1)
-    lone.receive(Kind.APPEND, 3, index=1, log_term=0, entries=[(b"\x00e2", 2, 3)], commit_index=1)
+    lone.receive(Kind.APPEND, 3, index=1, log_term=0, entries=[LogEntry(b"\x00e2", 2, 3)], commit_index=1)
     lone.replica.tick()
     assert is_marked(lone), "nothing is written yet"
     lone.store.write_batch()

@@ -96,7 +96,7 @@ def appends(leader: Node, follower: Node) -> Message:
         # The no-op of the election.
         entry = lone.replica.journal.entries[-1]
         follower.lones[group_id].receive(
-            Kind.APPEND, lone.replica.term, index=entry[1] - 1, log_term=group_id + 2, entries=[entry]
+            Kind.APPEND, lone.replica.term, index=entry.index - 1, log_term=group_id + 2, entries=[entry]
         )
         follower.lones[group_id].sent.clear()
     return leader.propose(*GROUPS)["n2"]

@@ -160,7 +160,7 @@ class Pair:
         # Within a term, existing entries are resent unchanged. The leader of a new term overwrites them.
         kept = journal.entries[index - journal.first_index + 1 :][:number]
         entries: list[LogEntry] = list(kept) if replica.term == term else []
-        entries += [(b"\x00a%d" % at, at, term) for at in range(index + len(entries) + 1, index + number + 1)]
+        entries += [LogEntry(b"\x00a%d" % at, at, term) for at in range(index + len(entries) + 1, index + number + 1)]
         message = Message(
             Kind.APPEND,
             term,
@@ -185,9 +185,9 @@ class Pair:
         """Deliver the message to both replicas. The optimised one gets it as a shared message if possible."""
         sender = sender or self.randomness.choice(self.ones[0].peers)
         term, index = message.term, message.index
-        if message.kind is Kind.APPEND and len(message.entries) == 1 and message.entries[0][2] == term:
+        if message.kind is Kind.APPEND and len(message.entries) == 1 and message.entries[0].term == term:
             chunk = SHARED_APPEND.pack(1, term, index, message.log_term, message.commit_index)
-            payloads = [message.entries[0][0]]
+            payloads = [message.entries[0].command]
             shared = Message(Kind.APPENDS, 0, sent_at=message.sent_at, chunk=chunk, payloads=payloads)
             self.shared.arrived(sender, shared)
         elif message.kind is Kind.APPEND_OK and not message.is_rebuilding:

@@ -21,7 +21,7 @@ def follower_with_backlog() -> Lone:
     lone.append(TERM, 1, 0, [TERM] * BACKLOG)
     lone.receive(Kind.APPEND, TERM, index=BACKLOG + 1, log_term=TERM, commit_index=BACKLOG + 1)
     lone.tick()
-    assert lone.replica.held_entries == BACKLOG
+    assert lone.replica.blocked_entries == BACKLOG
     return lone
 
 

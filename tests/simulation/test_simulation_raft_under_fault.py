@@ -233,7 +233,7 @@ def miss_split(start: StartCluster, *, has_entry: bool = False) -> ScriptedClust
     entries = group_on(cluster, "n5", PARENT).journal.entries
     begin_split(cluster, PARENT)
     if has_entry:
-        cluster.run_until(lambda: entries[-1][0].startswith(REGULAR + SPLIT_ENTRY_START))
+        cluster.run_until(lambda: entries[-1].command.startswith(REGULAR + SPLIT_ENTRY_START))
     cluster.cut("n3", "n5")
     wait_for_partition(cluster, CHILD)
     return cluster
