@@ -11,11 +11,12 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
-from node.base.disk_watch import DiskWatch
+from node.base.disk_watch import SLOW_FOR_S, DiskWatch
 from node.base.interfaces import Compute
 from node.machine.state import PartitionState
 from node.sessions.router import RouterSession
 from node.storage import keyspace
+from node.storage.read_ahead import DISK_PROBE
 from replication.ports import Miss, NotCached
 from wire import data_pb2
 
@@ -29,6 +30,8 @@ BATCH_KEYS_MAX: Final = 32
 GETS_WAITING_MAX: Final = 2048
 # While this many misses are queued, no request gets a load. A write that has expired leaves its misses in the queue.
 MISSES_QUEUED_MAX: Final = 16_384
+# The time between two probes of a slow disk. Two probes fit into SLOW_FOR_S, so one fast read does not clear the disk.
+PROBE_INTERVAL_S: Final = SLOW_FOR_S / 3
 
 
 class _Waiter:
@@ -63,7 +66,16 @@ class DiskReads:
         self._queue: deque[Miss] = deque()
         self._batch_keys = 1
         self._gets_waiting = 0
+        self._next_probe_at = 0.0
         self.loads_total = 0
+
+    def probe_if_slow(self, now: float, led_groups: Callable[[], list[int]]) -> None:
+        """Test a slow disk periodically. A node that leads nothing may read nothing, and would seem healthy."""
+        if now < self._next_probe_at:
+            return
+        self._next_probe_at = now + PROBE_INTERVAL_S
+        if self.watch.is_slow(now) and not (self.watch.running or led_groups()):
+            self.load([DISK_PROBE], lambda: None)
 
     def check_hung(self, now: float, led_groups: Callable[[], list[int]]) -> bool:
         """Return whether a read hangs. End the wait of all requests when they should be retried on another node."""

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-from node.storage.read_ahead import ReadAhead
+from node.storage.read_ahead import DISK_PROBE, ReadAhead
 from node.storage.recent_loads import RecentLoads
 from replication.ports import Family, Miss, Pairs, StoreReader
 
@@ -39,6 +39,8 @@ class CachedReads:
         for miss in misses:
             if miss.end:
                 self._recent.add_range(miss.family, *self._read_ahead.load(miss))
+            elif miss == DISK_PROBE:
+                self._read_ahead.probe()
             else:
                 keys.setdefault(miss.family, []).append(miss.key)
         for family, of_family in keys.items():

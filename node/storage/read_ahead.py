@@ -6,6 +6,7 @@ event loop. Plain file reads release the lock. The bytes are discarded, and only
 
 from __future__ import annotations
 
+import mmap
 import os
 import re
 from bisect import bisect_left
@@ -19,6 +20,8 @@ from typing import Final, NamedTuple
 from node.storage.table_index import TableIndex, read_index
 from replication.ports import Family, Miss
 
+# Loading this miss reads from the disk, whatever is cached. No row has an empty key.
+DISK_PROBE: Final = Miss(Family.DATA, b"")
 # Above every stored key, since keys start with a group id.
 _LAST_KEY: Final = b"\xff" * 32
 # A load reads at most this many chunks of each sorted run, in the direction of the scan.
@@ -78,6 +81,18 @@ class ReadAhead:
                 part = self._load_file(run, at, miss, around)
                 start, end, size_bytes = max(start, part.start), min(end, part.end), size_bytes + part.size_bytes
         return Loaded(start, end, size_bytes)
+
+    def probe(self) -> None:
+        """Read one page of a table file, if there is one. On Linux, the read bypasses the page cache."""
+        if not (runs := self._files_of(DISK_PROBE.family).runs):
+            return
+        # A compaction may have just deleted the file. Direct I/O needs an aligned buffer, which mmap provides.
+        with suppress(OSError), mmap.mmap(-1, mmap.PAGESIZE) as page:
+            descriptor = os.open(runs[-1][0].path, os.O_RDONLY | getattr(os, "O_DIRECT", 0))
+            try:
+                os.readv(descriptor, [page])
+            finally:
+                os.close(descriptor)
 
     def _files_of(self, family: Family) -> _Files:
         version, files = self._property_text(family, "current-super-version-number"), self._files.get(family)

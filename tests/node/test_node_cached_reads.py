@@ -11,6 +11,7 @@ import pytest
 
 from node.storage.errors import StoreDamaged
 from node.storage.in_memory import MemoryStore
+from node.storage.read_ahead import DISK_PROBE
 from node.storage.recent_loads import KEPT_MS, KEPT_MS_MIN, LOADED_BYTES_MAX, RecentLoads
 from node.storage.rocks import RocksStore
 from node.storage.table_index import CHUNK_BYTES, read_index
@@ -87,6 +88,24 @@ def test_cached_reads_return_what_plain_reads_return(tmp_path, cache_bytes):
 
 def bytes_from_disk():
     return int(THREAD_IO.read_text().partition("read_bytes:")[2].split()[0])
+
+
+@pytest.mark.skipif(not THREAD_IO.exists(), reason="needs Linux's I/O accounting")
+def test_every_probe_reads_from_the_disk_once_there_is_a_table_file(tmp_path):
+    with closing(rocks(tmp_path, ManualClock())) as store:
+        store.load([DISK_PROBE])
+        fill(store)
+        before = bytes_from_disk()
+        for path in tmp_path.glob("*.sst"):
+            with path.open("rb") as file:
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+                file.read()
+        if bytes_from_disk() == before:
+            pytest.skip("the temporary directory is not on a disk")
+        for _ in range(2):
+            before = bytes_from_disk()
+            store.load([DISK_PROBE])
+            assert bytes_from_disk() > before
 
 
 # The two families compress their indexes differently.

@@ -11,6 +11,7 @@ from indexing_support import item, operation, put
 from test_node_disk_reads import FAST_S, KEYS, STREAM, SlowDisks, counting, query
 
 from node.background.leaders import CHECK_INTERVAL_S, RETRY_S, LeaderDaemon
+from node.base.disk_watch import SLOW_FOR_S
 from wire import data_pb2
 from wire.data_pb2 import GET_EVENTUAL, GET_STRONG, OK, OVERLOADED, UNAVAILABLE
 from wire.levels import HUNG_DISKS_LEVEL
@@ -161,6 +162,24 @@ def test_a_node_with_a_slow_disk_accepts_only_necessary_transfers():
     cluster.leader(1).host.start_transfer(1, slow.node_id)
     cluster.run(FAST_S)
     assert cluster.leader(1) is slow
+
+
+@pytest.mark.parametrize("read_s", [1.5, 4.0])
+def test_a_preferred_leader_with_slow_reads_leads_again_only_after_its_disk_has_recovered(read_s):
+    disks = with_preferred_leader()
+    cluster, slow = disks.cluster, disks.leader
+    slow_reads(slow.machine, read_s)
+    for key in KEYS[:2]:
+        disks.results(operation(GET_EVENTUAL, key), after_s=read_s + STEP_S)
+    term = term_of(cluster)
+    cluster.run(2 * SLOW_FOR_S)
+    assert (term_of(cluster), slow.host.has_slow_disk) == (term, True)
+    slow_reads(slow.machine, 0.001)
+    cluster.run(read_s + SLOW_FOR_S)
+    assert not slow.host.has_slow_disk
+    loads = slow.host.disk_reads.loads_total
+    cluster.run(RETRY_S + CHECK_INTERVAL_S)
+    assert (cluster.leader(1), slow.host.disk_reads.loads_total) == (slow, loads)
 
 
 @pytest.mark.slow
