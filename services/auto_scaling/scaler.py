@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Final
 
 from dynamo.errors import DynamoError
@@ -18,7 +19,7 @@ from runtime.logs import get_logger
 from runtime.tasks import TaskOwner
 from services.auto_scaling.changes import plan_target
 from services.auto_scaling.demand import read_demand
-from services.auto_scaling.targets import Target, target_of, targets_of
+from services.auto_scaling.targets import Activity, Target, target_of, targets_of
 from services.auto_scaling.tracking import Window, can_scale_out, decide, scale_in_from_ms, window_until
 from services.capacity.recorder import Recorder
 from services.global_tables.groups import change_same_table
@@ -46,6 +47,8 @@ class Scaler:
         # The targets that have a policy, keyed by (table or index id, is_write).
         self._targets: dict[tuple[int, bool], Target] = {}
         self._last_used_ms: dict[tuple[int, bool], int] = {}
+        # Each target's last activity, and the monotonic time at which this process first saw it.
+        self._first_seen: dict[tuple[int, bool], tuple[Activity, float]] = {}
         self._evaluated_until_ms = 0
         self._woken = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
@@ -71,7 +74,26 @@ class Scaler:
             found = (target for table in copy.tables.by_id.values() if table.is_active for target in targets_of(table))
             self._targets = {(one.resource_number, one.is_write): one for one in found if one.policy is not None}
             self._last_used_ms = {key: at_ms for key, at_ms in self._last_used_ms.items() if key in self._targets}
+            self._first_seen = {key: seen for key, seen in self._first_seen.items() if key in self._targets}
         return self._targets
+
+    def _backdated(self, target: Target) -> Target:
+        """Return the target with no activity dated later than when this process first saw the last one.
+
+        A later date comes from a clock that was ahead. No cooldown is cut short, as a change is made before it is seen.
+        """
+        if not target.activities:
+            return target
+        clock, key = self._cluster.clock, (target.resource_number, target.is_write)
+        seen, seen_s = self._first_seen.get(key, (None, 0.0))
+        if seen != target.activities[-1]:
+            seen_s = clock.monotonic()
+            self._first_seen[key] = (target.activities[-1], seen_s)
+        seen_ms = clock.wall_ms() - int((clock.monotonic() - seen_s) * 1000)
+        if all(activity.at_ms <= seen_ms for activity in target.activities):
+            return target
+        activities = tuple(activity._replace(at_ms=min(activity.at_ms, seen_ms)) for activity in target.activities)
+        return replace(target, activities=activities)
 
     def _wake(self) -> None:
         if self._task is not None and not self._task.done():
@@ -84,7 +106,8 @@ class Scaler:
         self._rewind_to(self._cluster.clock.wall_ms())
         next_end_ms = self._evaluated_until_ms + self._period_ms
         schedule = []
-        for key, target in self._current_targets().items():
+        for key, stored in self._current_targets().items():
+            target = self._backdated(stored)
             if can_scale_out(target) and self._last_used_ms.get(key, 0) > self._evaluated_until_ms:
                 schedule.append((next_end_ms, target))
             elif self._scales_idle_targets and (from_ms := scale_in_from_ms(target, self._settings)) is not None:
@@ -115,7 +138,7 @@ class Scaler:
             current = target_of(table, target.address)
             if current is None or current.resource_number != target.resource_number:
                 return None
-            decision = decide(current, window, demand, self._settings)
+            decision = decide(self._backdated(current), window, demand, self._settings)
             # Do not scale in if a region did not respond, because that region may need the capacity.
             if decision is None or (decision.capacity < current.capacity and not is_complete):
                 return None

@@ -15,9 +15,11 @@ from dynamo.arns import table_arn
 from dynamo.errors import DynamoError
 from replication.group import ReplicationSettings
 from services.auto_scaling.calls import ScalingCall
+from services.auto_scaling.changes import plan_target
 from services.auto_scaling.endpoint import HANDLERS
 from services.auto_scaling.scaler import Scaler
 from services.auto_scaling.targets import CONFIGURATION, Address, Target, target_of
+from services.auto_scaling.tracking import Decision
 from services.capacity.recorder import Recorder
 from services.global_tables.groups import new_group, plan_joining
 from services.jobs.client import LocalClient
@@ -108,6 +110,13 @@ class Bench:
     def target(self) -> Target:
         return target_of(self.core("r2").copy.tables.find(REGION, "music"), WRITES)
 
+    def scale(self, *, capacity: int, clock_ahead_ms: int) -> None:
+        cluster, target = self.core("r2").cluster, self.target()
+        change = plan_target(
+            target, target.stored, cluster.clock.wall_ms() + clock_ahead_ms, Decision(capacity, "test")
+        )
+        self.run("r2", cluster.change_table(target.table, lambda _table: change))
+
     def is_scaling(self, router: str) -> bool:
         loop = self.database.routers[router].process.loop
         return any(task.get_name() == "auto-scaling" for task in asyncio.all_tasks(loop))
@@ -143,6 +152,25 @@ def test_a_router_keeps_scaling_after_its_clock_is_set_back(bench: Bench) -> Non
     clock.jump(-3_600_000)
     bench.run("r2", bench.write("r2", 6))
     assert bench.target().capacity == 20
+
+
+@pytest.mark.parametrize("bench", [False], indirect=True)
+def test_a_change_dated_in_the_future_does_not_block_scaling_out(bench: Bench) -> None:
+    bench.scale(capacity=4, clock_ahead_ms=3_600_000)
+    bench.write_through_both(6)
+    assert [activity.after for activity in bench.target().activities] == [4, 40]
+
+
+@pytest.mark.parametrize("bench", [False], indirect=True)
+@pytest.mark.parametrize("clock_ahead_ms", [500, 3_600_000])
+def test_a_change_dated_in_the_future_delays_scaling_in_by_the_usual_time(bench: Bench, clock_ahead_ms: int) -> None:
+    quiet_s = PERIODS["scale_in_periods"] * PERIODS["scaling_period_s"]
+    bench.wait(2 * quiet_s)
+    bench.scale(capacity=40, clock_ahead_ms=clock_ahead_ms)
+    bench.wait(quiet_s)
+    assert bench.target().capacity == 40
+    bench.wait(quiet_s)
+    assert bench.target().capacity == 2
 
 
 @pytest.mark.parametrize("bench", [True], indirect=True)
