@@ -113,17 +113,16 @@ class _Cluster:
         # These voters respond, but the leader no longer has the log entries that they lack.
         behind = (name for name, one in replicas.items() if one.last_index + 1 < replicas[leader].first_index)
         needed["snapshot"] = [node_id for node_id in behind if node_id in voters]
-        if partition.preferred_leader in wanted and partition.preferred_leader != leader:
-            needed["hand-over"] = [partition.preferred_leader, *needed["rebuild"]]
+        preferred = partition.preferred_leader
+        if preferred in wanted and preferred != leader:
+            needed["hand-over"] = [preferred, *needed["rebuild"]]
+            if not self._failure(preferred, leader) and self._statuses[preferred].has_slow_disk:
+                yield "hand-over", preferred, SLOW_DISK
         for job, node_ids in needed.items():
             for node_id in node_ids:
                 is_stalled = partition.is_move_stalled and job == "move" and node_id in arriving
                 if reason := self._failure(node_id, leader) or ("is not catching up" if is_stalled else None):
                     yield job, node_id, reason
-                elif (job, node_id) == ("hand-over", partition.preferred_leader) and self._statuses[
-                    node_id
-                ].has_slow_disk:
-                    yield job, node_id, SLOW_DISK
         if not partition.target_replicas:
             yield from self._evacuation_waits(partition)
 
