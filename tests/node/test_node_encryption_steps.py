@@ -14,7 +14,7 @@ from topology.catalog.tables import CAPACITY_TABLE, SYSTEM_REGION, tables_of
 from topology.settings.cluster import load_settings
 from wire import catalog_pb2 as pb
 from wire import data_pb2
-from wire.levels import PURGE_ROUNDS_LEVEL
+from wire.levels import LEVEL, PURGE_ROUNDS_LEVEL
 
 pytestmark = pytest.mark.unit
 
@@ -174,14 +174,24 @@ def test_a_table_can_be_deleted_while_its_indexes_are_copied():
     assert not leader.decide()
 
 
-def test_a_table_is_encrypted_only_when_every_node_has_purged_it():
+@pytest.mark.parametrize("level", [PURGE_ROUNDS_LEVEL - 1, LEVEL])
+def test_a_table_is_encrypted_only_when_every_node_has_purged_it(level):
     leader = Leader()
-    catalog = pb.Catalog(nodes=leader.state.catalog.nodes, level=PURGE_ROUNDS_LEVEL - 1)
+    catalog = pb.Catalog(nodes=leader.state.catalog.nodes, level=level)
     table = pb.Table(table_id=1, state=pb.TABLE_ACTIVE, encryption=pb.ENCRYPTION_PURGING)
-    reports = [data_pb2.NodeReport(node_id=node, purged_tables=[1]) for node in NODES]
-    assert not leader.coordinator.entries(catalog, [table], reports[:2], 0, 0.0)
-    assert not leader.coordinator.entries(catalog, [table], [*reports[:2], data_pb2.NodeReport(node_id="n3")], 0, 0.0)
-    assert leader.coordinator.entries(catalog, [table], reports, 0, 0.0)
+
+    def finishes_by_round(reports):
+        finishes = []
+        for now in (1.0, 2.0):
+            for report in reports:
+                report.purge_round = leader.coordinator.purge_round
+            finishes.append(bool(leader.coordinator.entries(catalog, [table], reports, 0, now)))
+        return finishes
+
+    purged = [data_pb2.NodeReport(node_id=node, purged_tables=[1]) for node in NODES]
+    assert not any(finishes_by_round(purged[:2]))
+    assert not any(finishes_by_round([*purged[:2], data_pb2.NodeReport(node_id="n3")]))
+    assert finishes_by_round(purged) == [level < PURGE_ROUNDS_LEVEL, True]
 
 
 def test_a_purge_counts_only_if_its_node_confirms_it_after_all_nodes_have_purged():
