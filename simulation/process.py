@@ -7,6 +7,7 @@ take time. A power loss can discard any write that no completed sync covers.
 from __future__ import annotations
 
 import asyncio
+import math
 import random
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
@@ -299,6 +300,8 @@ class Machine:
         self.are_reads_hung = False
         self.hung_reads: list[Callable[[], None]] = []
         self.slow_syncs_until = 0.0
+        # When the latest slow or hung disk operation ends.
+        self.stalled_until = -math.inf
         self.slow_sync_s = SLOW_SYNC_S
         self.crashes = 0
         self.on_start: list[Callable[[Process], None]] = []
@@ -424,11 +427,13 @@ class Machine:
     def resume_reads(self) -> None:
         self.are_reads_hung = False
         while self.hung_reads:
+            self.stalled_until = max(self.stalled_until, self.world.now)
             self.world.at(0.0, self.hung_reads.pop(0))
 
     def sync_seconds(self, randomness: random.Random) -> float:
         """Sample the duration of a sync that starts now."""
         if self.world.now < self.slow_syncs_until or randomness.random() < self.knobs.slow_sync_probability:
+            self.stalled_until = self.world.now + self.slow_sync_s[1]
             return randomness.uniform(*self.slow_sync_s)
         return self.knobs.sync_s * randomness.uniform(0.3, 1.7)
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import orjson
 
 from dynamo.records import record_json
+from node.base.disk_watch import SLOW_FOR_S
 from node.machine.state import PartitionState
 from replication.raft.replica import RaftReplica
 from services.jobs.table import Job, _job
@@ -79,9 +80,13 @@ class ClusterSnapshot:
     def _justified_waits(self) -> list[WaitingJob]:
         # A node whose disk fails, or that has just restarted, counts as down before the status can show that.
         waits = self._waiting_jobs(name for name in self.running if name in self._stable_nodes)
+        return [wait for wait in waits if self._is_justified(wait)]
+
+    def _is_justified(self, wait: WaitingJob) -> bool:
         # A disk counts as slow for a while after its fault has ended, which delays only the return of leaderships.
-        outlasting = (NO_REPLACEMENT, SLOW_DISK)
-        return [wait for wait in waits if wait.reason.startswith(outlasting) or self._has_failed(wait.node)]
+        if wait.reason == SLOW_DISK and self.now < self.cluster.machines[wait.node].stalled_until + SLOW_FOR_S:
+            return True
+        return wait.reason.startswith(NO_REPLACEMENT) or self._has_failed(wait.node)
 
     def _waiting_jobs(self, responding: Iterable[str]) -> list[WaitingJob]:
         statuses = [status() for name in responding if (status := self.running[name].status) is not None]
