@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from itertools import product
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -12,6 +15,7 @@ from node.background.move_steps import (
     TransferLeadership,
     Wait,
     missing_from_catalog,
+    moving_back,
     next_step,
     partition_of,
     preferred_leader,
@@ -26,6 +30,8 @@ from wire import catalog_pb2, data_pb2
 pytestmark = pytest.mark.unit
 
 ALL = ("n1", "n2", "n3", "n4", "n5")
+# Zones that are in another order than the names, and a fourth zone.
+ZONES = {"n1": "a", "n2": "b", "n3": "c", "n4": "c", "n5": "a", "n6": "b", "n7": "d"}
 
 
 def placed(
@@ -121,6 +127,38 @@ def test_replacing_a_lost_voter(membership: Membership, behind: str, rebuilding:
 
     step = next_step(membership, placed(target="124"), "n1", is_caught_up, ("n3",), nodes(rebuilding).__contains__)
     assert step == expected
+
+
+@pytest.mark.parametrize("lost", ["", "n1", "n3"])
+def test_no_az_gets_two_votes_even_if_the_target_changes_at_any_step(lost):
+    targets = [one for one in ("123", "124", "456", "127", "137", "467", "356") if lost not in nodes(one)]
+    for first, second, changes_at in product(targets, targets, range(10)):
+        membership, leader = members("123"), "n2"
+        for number in range(30):
+            partition = placed(target=first if number < changes_at else second)
+            step = next_step(membership, partition, leader, lambda node: node != lost, (lost,), zones=ZONES)
+            if isinstance(step, TransferLeadership):
+                leader = step.targets[0]
+            elif step is not None:
+                membership = membership.after(step)
+                for left_out in membership.pair or ("",):
+                    zones = [ZONES[node] for node in membership.voters if node != left_out]
+                    assert len(set(zones)) == len(zones) >= (2 if lost else 3), membership
+        assert membership.at(0) == Membership(nodes(second))
+
+
+def test_four_voters_from_before_an_upgrade_end_with_one_voter_in_each_az():
+    step = next_step(members("1234"), placed(target="456"), "n1", lambda _: True, zones=ZONES)
+    assert step == remove("n3")
+
+
+def test_a_move_that_was_cancelled_too_late_is_reported_while_it_is_undone():
+    undoing = members("124", "3", index=40)
+    report = moving_back(undoing, placed(), ZONES)
+    assert (tuple(report.replicas), report.generation) == (nodes("124"), 39)
+    assert moving_back(undoing, placed("124", "123", generation=39), ZONES) is None
+    assert moving_back(replace(undoing, voters=nodes("12")), placed(), ZONES) is None
+    assert moving_back(undoing, placed(), {}) is None
 
 
 def three() -> st.SearchStrategy[tuple[str, ...]]:

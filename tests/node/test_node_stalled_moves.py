@@ -32,6 +32,7 @@ class Leader:
     def __init__(self, cluster: ChangingCatalog, stuck: Collection[int] = (1,)) -> None:
         self.cluster, self.stuck = cluster, stuck
         self.leaderless: Collection[int] = ()
+        self.silent: Collection[str] = ()
         self.planner, self.now = Planner(NEVER_S, "", STALL_S), 0
 
     def run(self, seconds: int, reported: Callable[[int], dict] = lambda _: {}) -> None:
@@ -39,7 +40,7 @@ class Leader:
         cluster = self.cluster
         for _ in range(seconds):
             self.now += 1
-            alive = {node.id for node in cluster.catalog.nodes if not node.lost}
+            alive = {node.id for node in cluster.catalog.nodes if not node.lost and node.id not in self.silent}
             reports = [data_pb2.NodeReport(node_id=one, free_bytes=1 << 40) for one in sorted(alive)]
             for one in cluster.catalog.partitions:
                 if one.id not in self.leaderless:
@@ -82,6 +83,29 @@ def test_other_partitions_are_healed_and_the_stalled_one_follows_later(leaderles
     leader.stuck = ()
     leader.run(2)
     assert (cluster.loads()["n4"], cluster.state_of("n4")) == (6, "active")
+
+
+@pytest.mark.parametrize(
+    ("silent", "leaderless", "level", "is_cancelled"),
+    [
+        pytest.param(("n3", "n4"), (), LEVEL, True, id="the AZ is down"),
+        pytest.param(("n4",), (), LEVEL, False, id="only the destination is down"),
+        pytest.param(("n3", "n4"), range(1, 7), LEVEL, False, id="the partition has no leader"),
+        pytest.param(("n3", "n4"), (), 11, False, id="the upgrade is not finished"),
+    ],
+)
+def test_a_stalled_move_into_a_failed_az_is_cancelled_and_planned_again_later(silent, leaderless, level, is_cancelled):
+    leader = Leader(cluster := ChangingCatalog(level=level), stuck=range(7))
+    cluster.add("c")
+    leader.run(1)
+    leader.silent, leader.leaderless = silent, leaderless
+    leader.run(STALL_S - 1)
+    assert cluster.moving()
+    leader.run(5)
+    assert bool(cluster.moving()) != is_cancelled
+    leader.silent = leader.leaderless = leader.stuck = ()
+    leader.run(10)
+    assert (cluster.loads()["n4"], cluster.state_of("n4")) == (3, "active")
 
 
 def test_a_stalled_move_stays_stalled_while_its_learner_makes_way_for_a_split() -> None:

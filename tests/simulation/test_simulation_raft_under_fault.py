@@ -22,7 +22,8 @@ from simulation.quiet import QuietCluster
 from simulation.workloads.base import table_shape
 from simulation.world import Violation
 from topology.base.ring import HASH_BYTES
-from wire import data_pb2, services
+from wire import catalog_pb2, data_pb2, log_pb2, services
+from wire.levels import JOINT_MOVES_LEVEL, LEVEL
 
 pytestmark = pytest.mark.simulation
 
@@ -37,8 +38,9 @@ NO_OUTAGE_S = 0.3
 def start() -> Iterator[StartCluster]:
     clusters: list[ScriptedCluster] = []
 
-    def start(**knobs: Any) -> ScriptedCluster:
+    def start(level: int = LEVEL, **knobs: Any) -> ScriptedCluster:
         cluster = ScriptedCluster(**knobs)
+        cluster.founding.level = level
         clusters.append(cluster)
         cluster.start()
         cluster.settle()
@@ -101,6 +103,82 @@ def test_two_voters_on_a_slow_link_elect_a_leader_in_one_term(group_id: int) -> 
         kill(cluster, leader)
         cluster.run(2.0)
         assert [group.term for group in groups if group.is_ready_leader] == [term + 1], f"seed {seed}"
+
+
+# ---------------------------------------------------------------------------------------------- an AZ fails in a move
+def replicas_after_moves(cluster: ScriptedCluster, partition: int) -> tuple[str, ...]:
+    """Wait until the catalog lists no move and agrees with the group, and return the replicas."""
+
+    def agreed() -> tuple[str, ...]:
+        record, leader = cluster.newest_catalog().partitions[partition], cluster.leaders().get(partition)
+        membership = leader and group_on(cluster, leader, partition).membership
+        is_agreed = membership and membership.voters == membership.members == tuple(sorted(record.replicas))
+        return membership.voters if is_agreed and not record.target_replicas else ()
+
+    cluster.poll_until(agreed)
+    return agreed()
+
+
+def move_the_catalog_until(cluster: ScriptedCluster, condition: Callable[[RaftReplica], object]) -> None:
+    """Move the catalog's replica from n1 to n4, until the condition holds on some replica."""
+    groups = [group_on(cluster, node, 0) for node in ("n1", "n2", "n3")]
+    move(cluster, 0, "n4", "n2", "n3")
+    cluster.run_until(lambda: any(map(condition, groups)))
+
+
+MOVE_STEPS = {
+    "learner": lambda group: group.membership.learners,
+    "promotion-appended": lambda group: group.membership.pair,
+    "promotion-committed": lambda group: group.membership.pair and group.members.is_committed,
+    "removal-appended": lambda group: "n1" not in group.membership.voters,
+}
+
+
+@pytest.mark.parametrize("zone", [("n1", "n4"), ("n2", "n5"), ("n3",)], ids="+".join)
+@pytest.mark.parametrize("step", MOVE_STEPS)
+def test_a_move_ends_and_another_follows_while_an_az_stays_down(start, step, zone):
+    cluster = start(machines=5, partitions=1)
+    move_the_catalog_until(cluster, MOVE_STEPS[step])
+    for node in zone:
+        kill(cluster, node)
+    cluster.run_for(1.0)
+    assert set(cluster.leaders()) == {0, 1}
+
+    replicas = set(replicas_after_moves(cluster, 0))
+    assert "n4" in replicas or "n4" in zone
+    target = replicas ^ ({"n2", "n5"} if "n4" in zone else {"n1", "n4"})
+    move(cluster, 0, *target)
+    assert set(replicas_after_moves(cluster, 0)) == target
+
+
+def test_a_move_that_is_cancelled_too_late_does_not_wait_for_a_failed_az(start):
+    cluster = start(machines=5, partitions=1)
+    move_the_catalog_until(cluster, MOVE_STEPS["removal-appended"])
+    kill(cluster, "n1")
+    kill(cluster, "n4")
+    cancel = catalog_pb2.MovePartition(partition=0, target_replicas=("n1", "n2", "n3"), if_generation=1)
+    propose(cluster, move_partition=cancel)
+    cluster.poll_until(lambda: group_on(cluster, "n2", 0).membership.learners == ("n1",))
+    assert replicas_after_moves(cluster, 0) == ("n2", "n3", "n4")
+
+
+def propose(cluster: ScriptedCluster, **command: Any) -> None:
+    host = cluster.machines[cluster.leaders()[0]].process.host
+    host.replicas[0].propose_own(log_pb2.LogEntry(catalog_commands=[catalog_pb2.CatalogCommand(**command)]))
+    host.wake(0)
+
+
+@pytest.mark.fast
+def test_a_move_with_four_separate_voters_ends_after_the_upgrade_and_the_next_move_has_a_pair(start):
+    cluster = start(level=JOINT_MOVES_LEVEL - 1, machines=4, partitions=1)
+    group = group_on(cluster, "n2", 0)
+    move_the_catalog_until(cluster, lambda one: len(one.membership.voters) == 4)
+    propose(cluster, set_level={"level": JOINT_MOVES_LEVEL})
+    cluster.run_until(lambda: cluster.newest_catalog().level == JOINT_MOVES_LEVEL)
+    assert (len(group.membership.voters), group.membership.pair) == (4, ())
+    assert replicas_after_moves(cluster, 0) == ("n2", "n3", "n4")
+    move(cluster, 0, "n1", "n2", "n3")
+    cluster.run_until(lambda: group.membership.pair == ("n4", "n1"))
 
 
 # ---------------------------------------------------------------------------------------------- leadership transfers
