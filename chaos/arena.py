@@ -44,10 +44,19 @@ class RunArena:
         return time.monotonic() - self._zero_s
 
     def view(self) -> ClusterView:
-        leaders = {partition.id: partition.leader for partition in self.target.status().partitions}
+        rows = self.target.status().partitions
+        leaders = {row.id: row.leader for row in rows}
+        new_voters = [row.pair[1] for row in rows if row.pair]
         roster = self.target.roster
         replicas = {partition.id: partition.replicas for partition in roster.layout.partitions}
-        return ClusterView(roster.members, leaders, self.victims_by_label, former=roster.former, replicas=replicas)
+        return ClusterView(
+            roster.members,
+            leaders,
+            self.victims_by_label,
+            former=roster.former,
+            replicas=replicas,
+            new_voters=new_voters,
+        )
 
     def pick(self, text: str) -> list[str]:
         down = frozenset(member.name for member in self.target.members if not self.target.is_running(member.name))

@@ -16,15 +16,15 @@ from chaos.faults.registry import type_name_of
 from chaos.result import FaultSpan
 from chaos.schedule import PlannedFault
 from chaos.targets.base import TargetError
-from chaos.victims import NoLeader, NoVictim
+from chaos.victims import NoVictim, NoVictimYet
 from local.base.errors import CommandError
 
 STEP_INTERVAL_S = 0.05
 # The duration assumed for a fault without `for:`. It bounds the lifetime of the fault's rules.
 DEFAULT_DURATION_S = 60.0
 SETTLE_TIMEOUT_S = 90.0
-# How long a fault that targets a leader waits for one. Elections can take long on a busy machine.
-LEADER_TIMEOUT_S = 20.0
+# How long a fault that targets a leader or a new voter waits for one. Elections can take long on a busy machine.
+VICTIM_TIMEOUT_S = 20.0
 # The errors that a fault raises when it cannot act on the cluster.
 FAULT_ERRORS = (TargetError, CommandError, NoVictim, OSError)
 
@@ -62,7 +62,7 @@ class Executor:
         self.unhealed: list[InjectedFault] = []
         self.problems: list[str] = []
         self._waited_since_s: float | None = None
-        self._leaderless_since_s: float | None = None
+        self._victimless_since_s: float | None = None
         # How late the last fault was injected. Later faults are delayed by the same amount, so that a slow restart does
         # not make two consecutive outages overlap.
         self._late_s = 0.0
@@ -105,7 +105,7 @@ class Executor:
         return min(STEP_INTERVAL_S, next_s) if next_s > 0 else STEP_INTERVAL_S / 5
 
     def _inject(self, planned: PlannedFault) -> bool:
-        """Inject a fault. Return False if it must be retried because its partition has no leader yet."""
+        """Inject a fault. Return False if it must be retried because no node has its victim's role yet."""
         arena, fault = self._arena, planned.fault
         arena.rng = planned.rng
         running = InjectedFault(planned, arena.now_s())
@@ -118,14 +118,14 @@ class Executor:
             if running.steps is not None:
                 next(running.steps, None)
         except FAULT_ERRORS as error:
-            if isinstance(error, NoLeader) and self._may_wait_for_leader():
+            if isinstance(error, NoVictimYet) and self._may_wait_for_victim():
                 self._running.remove(running)
                 return False
-            self._leaderless_since_s = None
+            self._victimless_since_s = None
             self._report_problem(f"{running.type_name} could not be injected: {error}")
             self._finish(running)
             return True
-        self._leaderless_since_s = None
+        self._victimless_since_s = None
         self._late_s = max(0.0, running.began_s - planned.at_s)
         if fault.name:
             arena.victims_by_label[fault.name] = list(running.state.victims)
@@ -133,11 +133,11 @@ class Executor:
         arena.emit("fault", f"{running.type_name} {running.state.subject}{detail}")
         return True
 
-    def _may_wait_for_leader(self) -> bool:
+    def _may_wait_for_victim(self) -> bool:
         now_s = self._arena.now_s()
-        if self._leaderless_since_s is None:
-            self._leaderless_since_s = now_s
-        return now_s - self._leaderless_since_s < LEADER_TIMEOUT_S
+        if self._victimless_since_s is None:
+            self._victimless_since_s = now_s
+        return now_s - self._victimless_since_s < VICTIM_TIMEOUT_S
 
     def _advance(self, running: InjectedFault) -> None:
         if running.steps is not None:

@@ -8,6 +8,7 @@ state select the same victims.
     follower of partition 3      a node that holds one of its replicas and is not its leader
     any node, any router         a random node or router, based on the seed
     any leader                   a node that leads at least one data partition
+    any new voter                the destination of a move, while the replica that it replaces is still a voter
     az-b, any az                 every process in an AZ
     az of leader of partition 3  every process in the AZ of any of the above
     node in az-b                 the nodes of an AZ, without its routers
@@ -27,7 +28,8 @@ from topology.placement.assignment import CATALOG_PARTITION
 
 GRAMMAR = (
     "a process (n2, r1), an AZ (az-b), `leader of partition 3`, `leader of the catalog`, `follower of partition 3`,"
-    " `any node`, `any router`, `any leader`, `any az`, `az of ...`, `node in ...`, `same as NAME` or `other than NAME`"
+    " `any node`, `any router`, `any leader`, `any new voter`, `any az`, `az of ...`, `node in ...`,"
+    " `same as NAME` or `other than NAME`"
 )
 
 
@@ -35,8 +37,8 @@ class NoVictim(Exception):
     """No process currently matches a victim expression."""
 
 
-class NoLeader(NoVictim):
-    """The partition has no leader at the moment, so a retry may find a victim."""
+class NoVictimYet(NoVictim):
+    """No node has the role at the moment, but one may have it soon."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +56,7 @@ class ClusterView:
     former: Sequence[Member] = ()
     # The nodes that hold each partition. A partition that is missing here is on all nodes.
     replicas: Mapping[int, Sequence[str]] = field(default_factory=dict)
+    new_voters: Sequence[str] = ()
 
     def az_of(self, name: str) -> str:
         """The AZ of a current or former process. Raises NoVictim."""
@@ -94,7 +97,7 @@ def _leader(view: ClusterView, match: re.Match[str], rng: random.Random) -> list
     partition = _partition(match)
     leader = view.leaders.get(partition, "")
     if not leader:
-        raise NoLeader(f"partition {partition} currently has no leader")
+        raise NoVictimYet(f"partition {partition} currently has no leader")
     return [leader]
 
 
@@ -110,6 +113,10 @@ def _any(view: ClusterView, match: re.Match[str], rng: random.Random) -> list[st
         return [_choose(view.up(view.nodes), rng)]
     if wanted == "router":
         return [_choose(view.up(view.routers), rng)]
+    if wanted == "new voter":
+        if not view.new_voters:
+            raise NoVictimYet("no move currently has a new voter")
+        return [_choose(view.new_voters, rng)]
     if wanted == "az":
         alive = [az for az in view.zones if not view.down.issuperset(view.in_az(az))]
         return view.in_az(_choose(alive or view.zones, rng))
@@ -155,7 +162,7 @@ _ROLE = r"of (?:partition (?P<partition>\d+)|(?P<catalog>the catalog))"
 _RULES: tuple[_Rule, ...] = (
     (re.compile(rf"leader {_ROLE}"), _leader),
     (re.compile(rf"follower {_ROLE}"), _follower),
-    (re.compile(r"any (?P<wanted>node|router|az|leader)"), _any),
+    (re.compile(r"any (?P<wanted>node|router|az|leader|new voter)"), _any),
     (re.compile(r"az of (?P<rest>.+)"), _az_of),
     (re.compile(r"node in (?P<rest>.+)"), _node_in),
     (re.compile(r"same as (?P<label>[a-z0-9-]+)"), _same),

@@ -57,6 +57,8 @@ class PartitionRow:
     target_replicas: tuple[str, ...] = ()
     # The Unix time from which writes may be permanently lost because no disk had them, or 0 if none were lost.
     missing_since_ms: int = 0
+    # The old and the new voter, while a move has both. They share one vote.
+    pair: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -284,6 +286,7 @@ def _partition_row(
         index_lag_ms=known.index_lag_ms if known is not None else None,
         target_replicas=tuple(current.target_replicas) if current is not None else (),
         missing_since_ms=max((replica.missing_since_ms for replica in replicas.values()), default=0),
+        pair=tuple(current.pair) if current is not None else (),
     )
 
 

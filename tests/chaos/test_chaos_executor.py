@@ -16,7 +16,7 @@ from chaos.scenario import Scenario, load
 from chaos.schedule import PlannedFault, plan
 from chaos.spans import Span
 from chaos.targets.base import TargetError
-from chaos.victims import NoLeader
+from chaos.victims import NoVictimYet
 from runtime.clock import ManualClock
 
 pytestmark = pytest.mark.unit
@@ -48,7 +48,7 @@ class Scripted(ChaosFault):
 
     def inject(self, arena: Arena, state: FaultState) -> Steps | None:
         if next(self.leaderless, False):
-            raise NoLeader("partition 3 has no leader now")
+            raise NoVictimYet("partition 3 has no leader now")
         state.victims = ["n1"]
         self.story.append(f"inject {self.name}")
         if self.fails_in == "inject":
