@@ -58,8 +58,9 @@ def next_step(
     Voters are replaced one at a time. A new voter shares a vote with the voter in its AZ, or else with any departing
     voter, until one of the two is removed. So no AZ has two votes. Without `zones`, it gets a vote of its own.
 
-    A `lost` voter is removed just before the learner that replaces it is promoted, because rebuilds and recoveries need
-    every voter (docs/decisions/0012). For the same reason, it is removed earlier if the learner `is_rebuilding`.
+    A `lost` voter is removed before the promotion if the learner `is_rebuilding`, because a rebuild needs the
+    confirmation of every voter (replication.log.marks). Without `zones` it always is, because every quorum of the four
+    voters would need the new one.
     """
     wanted = wanted_replicas(partition)
     voters, learners = membership.voters, membership.learners
@@ -68,12 +69,13 @@ def next_step(
         wanted = tuple(partition.replicas)
     # A lagging voter leaves first, because it makes a quorum harder to reach.
     leaving = sorted(set(voters) - set(wanted), key=lambda node: (is_caught_up(node), node))
-    gone = [node for node in leaving if node in lost and node != leader and not is_caught_up(node)]
+    is_complete = len(voters) == len(wanted)
+    gone = [node for node in leaving if is_complete and node in lost and node != leader and not is_caught_up(node)]
     missing = [node for node in wanted if node not in voters]
-    if len(voters) - len(gone) < len(wanted):
-        # Repair first, with a node of the AZ that lacks a voter.
-        used = {zones[node] for node in voters if node in zones and node not in gone}
-        missing = [node for node in missing if zones.get(node) not in used]
+    covered = {zones[node] for node in voters if node in zones and node not in gone}
+    if len(covered) < len(wanted):
+        # An AZ that lacks a working voter comes first.
+        missing = [node for node in missing if zones.get(node) not in covered]
     unwanted = [node for node in learners if node not in missing]
     if unwanted and not membership.pair:
         return MembershipChange(ChangeKind.REMOVE, unwanted[0])
@@ -84,12 +86,11 @@ def next_step(
         return TransferLeadership(_next_leaders(partition, membership, leader, is_caught_up))
     if learners:
         ready = [node for node in learners if is_caught_up(node)]
-        if gone and len(voters) == len(wanted) and (ready or is_rebuilding(learners[0])):
+        if gone and ((ready and not zones) or is_rebuilding(learners[0])):
             return MembershipChange(ChangeKind.REMOVE, gone[0])
         if not ready:
             return Wait(learners[0])
-        is_replacement = bool(zones) and len(voters) == len(wanted)
-        replaced = _in_shared_zone(leaving, (*voters, ready[0]), zones)[0] if is_replacement else ""
+        replaced = _in_shared_zone(gone + leaving, (*voters, ready[0]), zones)[0] if zones and is_complete else ""
         return MembershipChange(ChangeKind.PROMOTE, ready[0], replaced)
     if missing:
         return MembershipChange(ChangeKind.ADD_LEARNER, missing[0])

@@ -92,13 +92,15 @@ def _degraded_memberships(cluster: Cluster, disks: Disks) -> Iterator[tuple[Memb
     """
     possible = [(group_id, commit.membership) for group_id, commit in cluster.checks.majorities.newest.items()]
     possible += [(group_id, one) for group_id in groups_on(disks) for one in memberships_on(disks, group_id)]
+    zones = {machine.node_id: machine.az for machine in (*cluster.machines.values(), *cluster.retired)}
     for group_id, membership in possible:
         intact = intact_nodes(disks, group_id)
         if len(membership.voters) < REPLICAS or not intact.issuperset(membership.members):
             yield membership, intact
             # A learner may still be promoted, because its leader was in contact with it a moment ago.
-            if membership.learners:
-                yield Membership(membership.members), intact
+            for learner in membership.learners:
+                pairs = ((voter, learner) for voter in membership.voters if zones[voter] == zones[learner])
+                yield Membership(membership.members, pair=next(pairs, ())), intact
 
 
 def keep_faulty(cluster: Cluster, machine: Machine, rng: random.Random) -> None:

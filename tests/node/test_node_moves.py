@@ -143,13 +143,21 @@ def test_no_az_gets_two_votes_even_if_the_target_changes_at_any_step(lost):
                 membership = membership.after(step)
                 for left_out in membership.pair or ("",):
                     zones = [ZONES[node] for node in membership.voters if node != left_out]
-                    assert len(set(zones)) == len(zones) >= (2 if lost else 3), membership
+                    assert len(set(zones)) == len(zones) == 3, membership
         assert membership.at(0) == Membership(nodes(second))
 
 
 def test_four_voters_from_before_an_upgrade_end_with_one_voter_in_each_az():
     step = next_step(members("1234"), placed(target="456"), "n1", lambda _: True, zones=ZONES)
     assert step == remove("n3")
+
+
+def test_a_move_from_before_an_upgrade_first_fills_the_az_without_a_voter():
+    def step(membership):
+        return next_step(membership, placed(target="456"), "n1", lambda _: True, zones=ZONES)
+
+    assert step(members("134")) == add("n6")
+    assert step(members("134", "6")) == MembershipChange(ChangeKind.PROMOTE, "n6", "n3")
 
 
 def test_a_move_that_was_cancelled_too_late_is_reported_while_it_is_undone():

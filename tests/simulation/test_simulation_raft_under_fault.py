@@ -22,6 +22,7 @@ from simulation.quiet import QuietCluster
 from simulation.workloads.base import table_shape
 from simulation.world import Violation
 from topology.base.ring import HASH_BYTES
+from topology.settings.cluster import MembershipSettings
 from wire import catalog_pb2, data_pb2, log_pb2, services
 from wire.levels import JOINT_MOVES_LEVEL, LEVEL
 
@@ -147,6 +148,18 @@ def test_a_move_ends_and_another_follows_while_an_az_stays_down(start, step, zon
     replicas = set(replicas_after_moves(cluster, 0))
     assert "n4" in replicas or "n4" in zone
     target = replicas ^ ({"n2", "n5"} if "n4" in zone else {"n1", "n4"})
+    move(cluster, 0, *target)
+    assert set(replicas_after_moves(cluster, 0)) == target
+
+
+@pytest.mark.parametrize("changes", [1, 2, 3])
+def test_a_repair_ends_and_a_move_follows_while_the_az_of_the_lost_node_stays_down(start, changes):
+    cluster = start(machines=5, partitions=1, membership=MembershipSettings(replace_after_ms=2000))
+    kill(cluster, "n1")
+    group, seen = group_on(cluster, "n2", 0), set()
+    cluster.run_until(lambda: seen.add(group.membership) or len(seen) > changes)
+    kill(cluster, "n4")
+    target = set(replicas_after_moves(cluster, 0)) ^ {"n2", "n5"}
     move(cluster, 0, *target)
     assert set(replicas_after_moves(cluster, 0)) == target
 

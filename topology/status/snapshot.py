@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 from topology.base.quorum import is_quorum
 from topology.base.tunables import HELD_MS
 from topology.placement.assignment import CATALOG_PARTITION
-from topology.status.health import leader_of
+from topology.status.health import leader_of, most_current_replica
 from topology.status.node_progress import newest_layout
 from wire import catalog_pb2
 from wire import data_pb2 as pb
@@ -31,7 +31,12 @@ class Snapshot:
     def has_majority(self) -> bool:
         """Whether the nodes in this snapshot hold a majority of the replicas of every partition."""
         partitions = self.layout.partitions
-        return bool(partitions) and all(is_quorum(self._replicas[one.id], one.replicas) for one in partitions)
+        return bool(partitions) and all(self._has_quorum(one) for one in partitions)
+
+    def _has_quorum(self, partition: catalog_pb2.Partition) -> bool:
+        replicas = self._replicas[partition.id]
+        best = most_current_replica(replicas) or pb.ReplicaStatus()
+        return is_quorum(replicas, best.voters or partition.replicas, best.pair)
 
     @property
     def is_held(self) -> bool:
