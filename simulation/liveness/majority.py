@@ -70,8 +70,8 @@ def choose_faulty_minority(cluster: Cluster, rng: random.Random) -> list[Machine
     """Choose the machines that stay faulty: a whole zone, a single machine, or none.
 
     A group that has already lost a replica must keep a quorum without them. Any other group must survive the loss of
-    any zone, whatever its membership. Returns None if some group has no intact quorum at all (the known limit "No
-    majority").
+    any zone, whatever its membership. Returns None if some group has no intact quorum at all (the known limit
+    "No majority").
     """
     machines = list(cluster.machines.values())
     disks = {machine.node_id: DiskContents(machine, machine.store.crash()) for machine in machines}

@@ -41,7 +41,7 @@ class Stand:
         self.deaf: set[str] = set()
 
     def status(self, timeout_s: float = 1.0) -> Any:
-        leaders = [SimpleNamespace(id=number, leader="n1", replicas=[]) for number in (0, 1, 2, 3)]
+        leaders = [SimpleNamespace(id=number, leader="n1", replicas=[], pair=()) for number in (0, 1, 2, 3)]
         return SimpleNamespace(partitions=leaders, nodes=[], is_led=True)
 
     def is_running(self, name: str) -> bool:

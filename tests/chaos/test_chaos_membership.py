@@ -66,7 +66,7 @@ class Changing:
         return self.roster.members
 
     def status(self) -> Any:
-        return SimpleNamespace(partitions=[SimpleNamespace(id=1, leader="n1")])
+        return SimpleNamespace(partitions=[SimpleNamespace(id=1, leader="n1", pair=())])
 
     def is_running(self, name: str) -> bool:
         return name in self.running

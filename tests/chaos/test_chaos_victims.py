@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import random
+from dataclasses import replace
 
 import pytest
 
 from chaos import victims
 from chaos.targets.roster import Member
-from chaos.victims import ClusterView, NoVictim
+from chaos.victims import ClusterView, NoVictim, NoVictimYet
 
 pytestmark = pytest.mark.unit
 
@@ -33,6 +34,12 @@ VIEW = ClusterView(MEMBERS, {0: "n1", 1: "n1", 2: "n1", 3: "n2", 4: ""}, {"first
 def test_a_role_names_its_processes(text: str, expected: list[str]) -> None:
     assert victims.is_valid(text)
     assert victims.choose(text, VIEW, random.Random(1)) == expected
+
+
+def test_a_fault_waits_until_a_move_has_a_new_voter():
+    with pytest.raises(NoVictimYet):
+        victims.choose("az of any new voter", VIEW, random.Random(1))
+    assert victims.choose("az of any new voter", replace(VIEW, new_voters=["n2"]), random.Random(1)) == ["n2", "r2"]
 
 
 @pytest.mark.parametrize(

@@ -26,6 +26,7 @@ from runtime.clock import ManualClock
 from topology.catalog.state_machine import CatalogState, bootstrap_catalog
 from topology.settings.cluster import load_settings
 from wire import catalog_pb2, data_pb2, replication_pb2
+from wire.levels import LEVEL
 
 GROUP = 1
 STEP_S = 0.01
@@ -116,7 +117,7 @@ class Asker(RouterSession):
 class MovingCluster:
     """Every partition starts on n1, n2 and n3. n4 is in the same zone as n3."""
 
-    def __init__(self, seed: int = 1, replication: ReplicationSettings = SHORT_LOG) -> None:
+    def __init__(self, seed: int = 1, replication: ReplicationSettings = SHORT_LOG, level: int = LEVEL) -> None:
         self.clock = ManualClock()
         self.random = random.Random(seed)
         self.queue: deque[Callable[[], None]] = deque()
@@ -124,7 +125,7 @@ class MovingCluster:
         self.without_routers: set[str] = set()
         self._replication = replication
         self.catalog = CatalogState()
-        self.catalog.apply(catalog_pb2.CatalogCommand(bootstrap=catalog_pb2.Bootstrap(catalog=_first_catalog())))
+        self.catalog.apply(catalog_pb2.CatalogCommand(bootstrap=catalog_pb2.Bootstrap(catalog=_first_catalog(level))))
         self.machines = {node_id: Machine(node_id) for node_id in ZONES}
         for machine in self.machines.values():
             self.start(machine.node_id)
@@ -311,7 +312,7 @@ def _stop(error: BaseException) -> None:
     raise Stopped(str(error)) from error
 
 
-def _first_catalog() -> catalog_pb2.Catalog:
+def _first_catalog(level: int) -> catalog_pb2.Catalog:
     lines = [
         f"  - {{id: {node}, az: {az}, port: {7100 + number}, metrics_port: {7200 + number}}}"
         for number, (node, az) in enumerate(ZONES.items())
@@ -320,4 +321,5 @@ def _first_catalog() -> catalog_pb2.Catalog:
     text = "\n".join(["nodes:", *lines, "routers:", "  - {id: r1, az: az-a, http_port: 8000, metrics_port: 7301}"])
     catalog = bootstrap_catalog(load_settings(text + "\npartitions: {count: 2}\n", "cluster.yaml"), "c-1")
     catalog.nodes.add(id="n4", az=ZONES["n4"], address="127.0.0.1:7104")
+    catalog.level = level
     return catalog

@@ -324,15 +324,18 @@ def test_a_former_voter_that_was_rebuilt_since_does_not_help_stale_replicas_to_r
     expect_wait_for_n4(cluster, damaged | {"n3": cluster.machines["n3"].store.crash()}, catalog)
 
 
-def test_two_voters_do_not_recover_without_the_learner_that_may_have_been_promoted(cluster):
+@pytest.mark.parametrize(("level", "voters"), [(11, 2), (12, 4)], ids=["two voters", "a joint membership"])
+def test_a_repaired_group_does_not_recover_without_the_successor(level, voters):
+    cluster = MovingCluster(level=level)
     cluster.hand_to("n2")
+    assert cluster.write(LOW, "low")
     cluster.crash("n3")
     lost = catalog_pb2.ChangeNode(node_id="n3", change=catalog_pb2.MARK_NODE_LOST)
     cluster.catalog.apply(catalog_pb2.CatalogCommand(change_node=lost))
     cluster.run(2.0)
     cluster.move(*MOVED)
     stale = cluster.host("n1").group(GROUP)
-    cluster.until(lambda: stale.membership.voters == ("n1", "n2"), "the lost voter is removed")
+    cluster.until(lambda: len(stale.membership.voters) == voters, "the voters have changed")
     cluster.until(lambda: stale.journal.durable_index >= stale.membership.index, "n1 has stored that")
     cluster.step()
     damaged = {"n2": marked("n2", marked("n2", cluster.machines["n2"].store.crash()), cut_nonce=77)}

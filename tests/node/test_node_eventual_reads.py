@@ -227,7 +227,7 @@ def test_a_delayed_replica_acknowledges_at_once_and_applies_later(cluster: Quiet
     assert get(cluster, reader, "k")
 
 
-def test_removing_the_delay_applies_all_held_commits(cluster: QuietCluster) -> None:
+def test_removing_the_delay_applies_all_delayed_commits(cluster: QuietCluster) -> None:
     cluster.publish(delayed_catalog(2, 60_000))
     writer, follower = cluster.fake_router(cluster.leader(1)), followers(cluster)[0]
     write(cluster, writer, "k")
@@ -263,13 +263,13 @@ def test_a_delay_does_not_let_the_log_grow_without_bound() -> None:
     assert lone.replica.applied_index > 30
 
 
-def test_held_commits_are_released_after_the_delay() -> None:
+def test_delayed_commits_are_released_after_the_delay() -> None:
     late = DelayedCommits()
     late.delay_s = 1.0
     for step in range(1000):
         late.add(step + 1, step / 1000)
     assert late.take_due(0.99) == 0
     assert 450 <= late.take_due(1.5) <= 500
-    assert len(late._held) <= 65
+    assert len(late._steps) <= 65
     assert late.take_due(math.inf) == 1000
     assert late.next_at == math.inf

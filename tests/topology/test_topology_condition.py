@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from topology.status.health import ClusterHealth, describe_partitions, full_disks, leader_of
+from topology.status.snapshot import Snapshot
 from wire import data_pb2 as pb
 
 pytestmark = pytest.mark.unit
@@ -38,6 +39,17 @@ def test_the_later_term_leads() -> None:
 def test_a_majority_of_full_disks_takes_no_write(full: str, silent: str, reason: str) -> None:
     heard = [name for name in ("n1", "n2", "n3") if name not in silent.split()]
     assert full_disks(node(name, disk_full=name in full.split()) for name in heard) == reason
+
+
+@pytest.mark.parametrize(("working", "has_quorum"), [("n2 n3", True), ("n1 n4", False), ("n1 n2", False)])
+def test_the_old_and_the_new_voter_of_a_move_count_as_one(working, has_quorum):
+    statuses = [node(name, disk_full=name not in working) for name in ("n1", "n2", "n3", "n4")]
+    for status in statuses:
+        status.replicas[0].MergeFrom(pb.ReplicaStatus(voters=["n4"], pair=["n1", "n4"]))
+        status.layout.partitions.add(id=1, replicas=["n1", "n2", "n3"])
+        status.layout.nodes.add(id=status.node_id)
+    assert (full_disks(statuses) == "") == has_quorum
+    assert Snapshot(one for one in statuses if not one.disk_full).has_majority == has_quorum
 
 
 def test_the_catalog_is_no_partition_of_the_figures() -> None:
