@@ -77,8 +77,8 @@ class Checks:
         self._world = world
         # (group, term) -> the leader of that term.
         self._leaders: dict[tuple[int, int], str] = {}
-        # (group, term, voter) -> the candidate that got the vote.
-        self._votes: dict[tuple[int, int, str], str] = {}
+        # (group, term, voter) -> the candidate that got the vote, and those of the two whose disks still have it.
+        self._votes: dict[tuple[int, int, str], tuple[str, set[str]]] = {}
         # (group, index) -> (term, checksum) of the entry that a replica reported as committed.
         self._committed: dict[tuple[int, int], tuple[int, int]] = {}
         # (group, index) -> a term by which the entry was committed. Leaders of that term and later ones must have it.
@@ -148,7 +148,7 @@ class Checks:
         self._frames[source, target] = epoch, number
 
     def _vote(self, group_id: int, term: int, voter: str, candidate: str) -> None:
-        first = self._votes.setdefault((group_id, term, voter), candidate)
+        first, _ = self._votes.setdefault((group_id, term, voter), (candidate, {voter, candidate}))
         if first != candidate:
             raise self._world.violation(
                 f"group {group_id}: {voter} voted for {first} and for {candidate} in term {term}"
@@ -184,11 +184,12 @@ class Checks:
             records.clear()
 
     def disk_failed(self, node_id: str) -> None:
-        """Record a disk's data loss. The node's votes for itself become void, except in terms that it won."""
+        """Record a disk's data loss. A vote that elected nobody is void once voter and candidate have lost it."""
         self.majorities.disk_failed(node_id)
         self.ranges.disk_lost(node_id)
-        for key, candidate in list(self._votes.items()):
-            if candidate == node_id == key[2] and self._leaders.get(key[:2]) != node_id:
+        for key, (candidate, remembered_by) in list(self._votes.items()):
+            remembered_by.discard(node_id)
+            if not remembered_by and self._leaders.get(key[:2]) != candidate:
                 del self._votes[key]
 
     # ------------------------------------------------------------------ applying

@@ -520,3 +520,14 @@ def test_replicas_are_checked_after_a_turn_but_not_after_a_range_read(start_clus
     assert checked == []
     process.run(lambda: process._turn(process.host._turns._turn))
     assert len(checked) == len(process.host.replicas)
+
+
+@pytest.mark.parametrize(("failed", "is_void"), [(("n3",), False), (("n1",), False), (("n1", "n3"), True)])
+def test_a_second_vote_in_a_term_is_allowed_only_if_voter_and_candidate_lost_the_first(start_cluster, failed, is_void):
+    cluster = start_cluster()
+    checks, voter, vote = cluster.checks, cluster.machines["n3"].process, Message(Kind.VOTE_GRANTED, 1026)
+    checks.message_sent(voter, "n1", 1, vote)
+    for node in failed:
+        checks.disk_failed(node)
+    with nullcontext() if is_void else pytest.raises(Violation, match="n3 voted for n1 and for n2"):
+        checks.message_sent(voter, "n2", 1, vote)
