@@ -141,7 +141,16 @@ DEFECTS = {
     campaign_only_once: "with a majority healed",
 }
 # These only save time. If one stops finding its defect, the search goes on from there.
-FIRST_SEEDS = {move_a_parent_right_after_its_split: 133, campaign_only_once: 26, start_an_empty_disk_without_marks: 20}
+FIRST_SEEDS = {
+    move_a_parent_right_after_its_split: 150,
+    read_from_an_old_state: 19,
+    give_the_old_and_the_new_voter_a_vote_each: 10,
+    install_snapshots_without_members: 11,
+    leave_the_data_of_deleted_replicas: 11,
+    vote_twice: 6,
+    campaign_only_once: 26,
+    start_an_empty_disk_without_marks: 20,
+}
 
 
 @pytest.mark.timeout(400)
