@@ -19,7 +19,7 @@ class DriftingClock:
 
     def __init__(self, world: World, randomness: random.Random, drift: float, speed: float = 1.0) -> None:
         """`drift` is the largest fraction by which the rate may deviate from `speed` times true time."""
-        self._speed = speed
+        self.speed = speed
         self._world = world
         self._randomness = randomness
         self._drift = drift
@@ -43,7 +43,7 @@ class DriftingClock:
     def change_rate(self) -> None:
         """Pick a new random rate within the drift bound."""
         self._shown_s, self._since_s = self.monotonic(), self._world.now
-        self._rate = self._speed * (1.0 + self._randomness.uniform(-self._drift, self._drift))
+        self._rate = self.speed * (1.0 + self._randomness.uniform(-self._drift, self._drift))
 
     def jump(self, milliseconds: int) -> None:
         """Move the wall clock forward, or back if `milliseconds` is negative."""

@@ -59,8 +59,8 @@ def next_step(
     voter, until one of the two is removed. So no AZ has two votes. Without `zones`, it gets a vote of its own.
 
     A `lost` voter is removed before the promotion if the learner `is_rebuilding`, because a rebuild needs the
-    confirmation of every voter (replication.log.marks). Without `zones` it always is, because every quorum of the four
-    voters would need the new one.
+    confirmation of every voter (replication.log.marks). Without `zones`, it is always removed first, because every
+    quorum of the four voters would need the new one.
     """
     wanted = wanted_replicas(partition)
     voters, learners = membership.voters, membership.learners
@@ -145,7 +145,7 @@ def moving_back(
     That happens when a move is cancelled after the old voter was removed. The catalog then records the way back as a
     move, which can be cancelled in turn if the old voter's AZ is down.
     """
-    # Report the membership just before the learner was added. Otherwise its node could take the report for its removal.
+    # With the entry's own index, the report would tell the learner's node that the learner has been removed.
     voters, generation = membership.voters, membership.index - 1
     if set(membership.learners).isdisjoint(partition.replicas) or generation <= partition.generation:
         return None

@@ -98,7 +98,7 @@ def start_splits(host: NodeHost, catalog: catalog_pb2.Catalog, now: float) -> No
             and (partition.split.child or partition.id in parents)
         ):
             split = next_split(catalog, partition, replica.state.lineage)
-            # In mid-move, two of three voters can be in one zone, and the child would inherit that placement.
+            # The child would inherit the voters of an unfinished move. Below level 12, two of them can share a zone.
             if split is not None and set(replica.group.membership.voters) == set(partition.replicas):
                 child_exists = _child_exists(host, catalog, partition.id, split.child)
                 if child_exists is not None:
