@@ -166,6 +166,7 @@ class Faults:
             return None
         self._world.trace_event(f"faults end, except on {[machine.node_id for machine in minority]}")
         self._heal(minority)
+        self.node_changes.may_restart_all = False
         for machine in minority:
             keep_faulty(self._cluster, machine, self._randomness)
             self._cluster.checks.situations.add(MINORITY_BROKEN)
@@ -189,6 +190,7 @@ class Faults:
         """Inject no more faults, and heal everything."""
         self._world.trace_event("faults end")
         self._heal([])
+        self.node_changes.may_restart_all = True
 
     def _heal(self, minority: list[Machine]) -> None:
         """Stop the faults, and heal all machines except `minority`. Links are healed before processes restart."""

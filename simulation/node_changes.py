@@ -46,6 +46,8 @@ class NodeChanges:
         self._draw = cluster.world.random_stream("nodes")
         self._task: asyncio.Task[None] | None = None
         self._is_stopped = False
+        # False while only a majority is healed, which must then serve without any further fault.
+        self.may_restart_all = True
         self._waiting_for = ""
         self._catalog = pb.Catalog()
 
@@ -164,6 +166,9 @@ class NodeChanges:
             while not await self._drain(node_id, pb.REMOVE_NODE):
                 await self._pause()
         await self._until(lambda: self._pending_work() or "unknown" if cluster.machines.keys() & founders else "")
+        if not self.may_restart_all:
+            self._reseed_routers()
+            await self._until(lambda: "" if self.may_restart_all else "only a majority is healed")
         cluster.world.trace_event("all founding nodes have been replaced, and every process restarts")
         for machine in cluster.machines.values():
             machine.crash(power_loss=True)

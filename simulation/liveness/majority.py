@@ -28,7 +28,8 @@ _RECONNECT_BOUND_S = DRAIN_S + RESTART_S[1][1] + NOTICED_LATE_S[1] + HELLO_TIMEO
 _FIRST_SERVED_BOUND_S = 4.0
 _OUTAGE_BOUND_S = 2.0
 _PROBE_INTERVAL_S = 0.3
-# An election, a transfer that finishes a move, and a transfer to the preferred leader.
+# An election, a transfer that finishes a move, and a transfer to the preferred leader. Each further move or change of
+# the preferred leader allows one more.
 _NEW_TERMS_MAX = 3
 _POLL_S = 0.1
 
@@ -42,13 +43,16 @@ def check_service(cluster: Cluster, faulty: list[Machine], serve: Callable[[floa
     world.wait_until_resolved(partial(_missing_link, cluster, faulty), _RECONNECT_BOUND_S * pace, _POLL_S)
     serve(_FIRST_SERVED_BOUND_S * pace)
     terms: dict[int, set[int]] = defaultdict(set)
+    placements: dict[int, set[tuple[str, ...]]] = defaultdict(set)
     changed_at = world.now
     while world.now < changed_at + steady_s:
+        for partition in catalog.partitions if (catalog := cluster.newest_catalog()) else ():
+            placements[partition.id].add((partition.preferred_leader, *partition.replicas))
         for group_id, leader in leaders_of(cluster.machines).items():
             if (term := leader.host.group(group_id).term) not in terms[group_id]:
                 terms[group_id].add(term)
                 changed_at = world.now
-            if term - (first := min(terms[group_id])) > _NEW_TERMS_MAX:
+            if term - (first := min(terms[group_id])) > _NEW_TERMS_MAX + max(0, len(placements[group_id]) - 2):
                 raise world.violation(f"group {group_id} went from term {first} to {term} with a majority healed")
         world.run_until(world.now + _PROBE_INTERVAL_S * pace)
         serve((_OUTAGE_BOUND_S - _PROBE_INTERVAL_S) * pace)

@@ -435,6 +435,20 @@ def test_the_operator_removes_a_node_if_too_many_are_gone_to_be_replaced(start_c
     assert list(cluster.newest_catalog().former_nodes) == [gone[0].id]
 
 
+@pytest.mark.slow
+def test_replacing_the_founders_restarts_nothing_while_only_a_majority_is_healed(start_cluster):
+    cluster = start_cluster(partitions=1, node_changes=(NodeChange.REPLACE_FOUNDERS,), faults_end_s=1.0)
+    faults = Faults(cluster)
+    faults.heal_majority()
+    cluster.network.heal_all()
+    faults.node_changes.begin()
+    cluster.poll_until(lambda: cluster.machines.keys() == {"n4", "n5", "n6"})
+    cluster.run_for(1.0)
+    assert [machine.crashes for machine in cluster.machines.values()] == [0, 0, 0]
+    faults.stop()
+    cluster.poll_until(lambda: all(machine.crashes for machine in cluster.machines.values()))
+
+
 def test_a_recovery_finds_its_voters_if_only_an_older_replica_remembers_the_end_of_a_move(start_cluster):
     """The most recent logs still count n4, which has left. The catalog has forgotten that too."""
     cluster = start_cluster(machines=4, partitions=2)
