@@ -25,7 +25,7 @@ pytestmark = [
 
 @pytest.fixture(scope="module")
 def eventual() -> Report:
-    return run_seed(212, only="regions", splits=False)
+    return run_seed(32, only="regions", splits=False)
 
 
 def test_regions_become_equal_though_replicas_are_lost_outboxes_trimmed_and_versions_dropped(eventual: Report) -> None:
