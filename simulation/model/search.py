@@ -12,14 +12,19 @@ from simulation.model.rules import Rules
 from simulation.model.state import GROUP_NAMES, Bounds, State, first_state
 
 STATES_MAX = 200_000
-# A pair has two searches if a single search with all of their events would be too large.
+# A pair has several searches if a single search with all of their events would be too large.
 PAIRS = {
     "move+lost": [Bounds(moves=1, losses=1, leader_changes=1), Bounds(moves=2, losses=1)],
     "move+cut": [Bounds(moves=1, cuts=1)],
     "move+split": [Bounds(moves=1, splits=1, leader_changes=1)],
     "move+lease": [Bounds(moves=1, leases=1, leader_changes=1), Bounds(moves=2, leader_changes=1)],
     "move+outage": [Bounds(moves=1, outages=1, leader_changes=1), Bounds(moves=2, outages=1)],
-    "move+upgrade": [Bounds(moves=2, upgrades=1, leader_changes=1), Bounds(moves=1, upgrades=1, losses=1)],
+    "move+upgrade": [
+        Bounds(moves=2, upgrades=1, leader_changes=1),
+        Bounds(moves=1, upgrades=1, losses=1),
+        Bounds(moves=1, upgrades=1, cuts=1),
+        Bounds(moves=1, upgrades=1, splits=1),
+    ],
     "lost+cut": [Bounds(losses=1, cuts=1, leader_changes=1)],
     "lost+split": [Bounds(losses=1, splits=1, leader_changes=1)],
     "lost+lease": [Bounds(losses=1, leases=1, leader_changes=2)],
