@@ -180,11 +180,19 @@ class Account:
         demand = {key: max(self._used.get(key, 0.0), units) for key, units in (self._used | self._used_before).items()}
         is_busy = demand.get(WHOLE, 0.0) >= BUSY_UNITS_MIN and not self.is_frozen and not self._is_closed
         targets = {key: STOCK_TICKS * units for key, units in demand.items()} if is_busy else {}
+        # A claim may lack only its key range's units, or only the table's. It returns its share of the other stock,
+        # because the shared bucket may be empty just because this router holds its units.
+        spare = dict(self._stock)
+        for claim in claims:
+            _add(spare, claim.key_range, -claim.units)
+            _add(spare, WHOLE, -claim.units)
         # Return any remainder of less than one unit, which is too small to be useful.
-        kept = {key: min(units, targets[key]) for key, units in self._stock.items() if units >= 1 and key in targets}
+        kept = {key: min(units, targets[key]) for key, units in spare.items() if units >= 1 and key in targets}
         spent = {key: kept.get(key, 0.0) - units for key, units in self._stock.items() if units != kept.get(key, 0.0)}
         wanted = {key: units - kept.get(key, 0.0) for key, units in targets.items() if units >= kept.get(key, 0.0) + 1}
         self._stock = kept
+        # A bucket that gets units back may no longer be empty.
+        self._paused = {key: pause for key, pause in self._paused.items() if spent.get(key, 0.0) > -1}
         return Draw(spent, [(claim.key_range, claim.units) for claim in claims], wanted), claims
 
     def _send(self, request: Draw, claims: list[_Claim]) -> None:

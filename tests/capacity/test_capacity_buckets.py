@@ -160,6 +160,27 @@ def test_a_heavy_load_is_admitted_at_the_exact_models_rate(routers, hot_share):
     assert Limit.KEY_RANGE in {limit for limits in world.verdicts for limit in limits} or not hot_share
 
 
+@pytest.mark.parametrize("delay_ms", [0, 5])
+def test_a_router_does_not_throttle_a_request_for_lack_of_units_that_it_holds_itself(delay_ms):
+    for seed in range(60):
+        rng, world = random.Random(seed), World(terms_of(Capacity(True, maximum=1500)), 1, delay_ms)
+        for _ in range(5):
+            world.pass_ms(rng.choice([0, 3, 20, 150]))
+            world.request(0, rng.randrange(4), 200.0)
+        world.pass_ms(3000)
+        assert world.verdicts == [ADMITTED] * 5, seed
+
+
+@pytest.mark.parametrize("limit", ["key_range_write_units", "on_demand_write_units"])
+def test_a_router_does_not_treat_a_bucket_as_empty_while_it_returns_its_stock(limit):
+    for gap_ms in range(0, 800, 10):
+        world = World(terms_of(Capacity(True), **{limit: 500}), 1, delay_ms=90)
+        for wait_ms in (gap_ms, 3000):
+            world.request(0, 1, 250.0)
+            world.pass_ms(wait_ms)
+        assert world.verdicts == [ADMITTED] * 2, gap_ms
+
+
 def test_a_busy_router_admits_from_its_stock_and_is_silent_afterwards():
     world = World(terms_of(Capacity(False, provisioned=10_000), initial_s=10), 1)
     for number in range(20_000):
