@@ -100,7 +100,6 @@ class Checks:
         self._frames: dict[tuple[str, Process], tuple[int, int]] = {}
         self.transactions = TransactionChecks(world)
         self.ranges = RangeChecks(world)
-        self.trims = Trims()
         self.plaintext = PlaintextChecks(world)
         # Set only by workloads that need it.
         self.replay: LogReplay | None = None
@@ -110,6 +109,7 @@ class Checks:
         # The running nodes.
         self.hosts: dict[str, NodeHost] = {}
         self.majorities = Majorities(world)
+        self.trims = Trims(self.clocks)
         self.leases = Leases(world, self.hosts, self.clocks)
         self._turns = 0
         self._to_reopen: set[str] = set()

@@ -6,6 +6,7 @@ that leases rely on, unless the machine is on another host. Wall time may jump a
 
 from __future__ import annotations
 
+import math
 import random
 
 from simulation.world import World
@@ -29,6 +30,8 @@ class DriftingClock:
         self._rate = 1.0
         self.change_rate()
         self._wall_offset_ms = _WALL_START_MS + randomness.randint(-_WALL_ERROR_MS, _WALL_ERROR_MS)
+        # The true time at which the wall clock last jumped.
+        self.jumped_at = -math.inf
 
     def monotonic(self) -> float:
         return self._shown_s + (self._world.now - self._since_s) * self._rate
@@ -48,7 +51,8 @@ class DriftingClock:
     def jump(self, milliseconds: int) -> None:
         """Move the wall clock forward, or back if `milliseconds` is negative."""
         self._wall_offset_ms += milliseconds
+        self.jumped_at = self._world.now
 
     def correct(self) -> None:
         """Set the wall clock to within 50 ms of true time, as a time server would."""
-        self._wall_offset_ms = _WALL_START_MS + self._randomness.randint(-50, 50)
+        self.jump(_WALL_START_MS + self._randomness.randint(-50, 50) - self._wall_offset_ms)

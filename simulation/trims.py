@@ -8,14 +8,18 @@ from __future__ import annotations
 import math
 from bisect import bisect_left
 from collections import defaultdict
+from collections.abc import Mapping
 
 from dynamo.streams.names import sequence_number, stream_arn, stream_label
 from node.machine.history import History
+from runtime.steady_clock import STEP_S
+from simulation.clock import DriftingClock
 from wire import catalog_pb2
 
 
 class Trims:
-    def __init__(self) -> None:
+    def __init__(self, clocks: Mapping[str, DriftingClock]) -> None:
+        self._clocks = clocks
         self._stream_ids: dict[str, int] = {}
         self._catalog_version = 0
         # (stream id, partition) -> the last trimmed sequence number.
@@ -45,7 +49,9 @@ class Trims:
                 if stream.for_archive or stored.view.member_id:
                     continue  # these streams are trimmed once shipped, at any age
                 _, written_s = seen[bisect_left(seen, (stored.trimmed_position, 0.0))]
-                self.youngest_ms = min(self.youngest_ms, round((now_s - written_s) * 1000))
+                # The known limit "Fast clocks": a fast clock counts if its wall clock has jumped in the meantime.
+                speeds = [one.speed for one in self._clocks.values() if one.jumped_at >= written_s - STEP_S]
+                self.youngest_ms = min(self.youngest_ms, round((now_s - written_s) * max([1.0, *speeds]) * 1000))
 
     def last(self, arn: str, partition: int) -> int:
         """Return the last sequence number that any replica has trimmed, or 0 if there is none."""

@@ -1,7 +1,7 @@
 """Determines which stream records have outlived their retention, even if wall clocks are wrong. Pure.
 
 Both a record's timestamp and the leader's wall clock can be wrong. A record is therefore trimmed only after this
-process has known it for the whole retention period, by its monotonic clock.
+process has known it for the whole retention period, by the slower of its two clocks (`SteadyClock.elapsed_s`).
 
 Records that already existed when this process began to track the stream are an exception. Their timestamps are compared
 with runtime.steady_clock, but only after GRACE_S, which leaves time for a wrong clock to be corrected.
@@ -25,7 +25,7 @@ class StreamAges:
 
     def __init__(self, position: int, now_s: float) -> None:
         self._first_s, self._first_position = now_s, position
-        # Monotonic times, each with a position that the stream had reached by then.
+        # Elapsed times, each with a position that the stream had reached by then.
         self._samples = deque([(now_s, position)])
         self._aged_position = 0
 

@@ -72,7 +72,7 @@ class StreamUpkeep:
         return effective_value(self._catalog, "stream_retention_ms", self._settings.retention_ms)
 
     def _aged_position(self, partition: int, stream_id: int, position: int) -> int:
-        now_s, steady_ms = self._clock.monotonic(), self._steady_clock.wall_ms()
+        now_s, steady_ms = self._steady_clock.elapsed_s(), self._steady_clock.wall_ms()
         if (partition, stream_id) not in self._ages:
             self._ages[partition, stream_id] = StreamAges(position, now_s)
         ages = self._ages[partition, stream_id]

@@ -178,9 +178,8 @@ class Streams(Workload):
 
     def check(self) -> None:
         knobs, youngest_ms = self.context.knobs, self.context.checks.trims.youngest_ms
-        # A leader's monotonic clock is a few percent off, or far more on another host (known limit "Fast clocks").
-        speed = max(clock.speed for clock in self.context.checks.clocks.values())
-        if knobs.streams.when_full != "trim" and youngest_ms * speed < 0.9 * knobs.streams.retention_ms:
+        # A leader's monotonic clock may be a few percent fast.
+        if knobs.streams.when_full != "trim" and youngest_ms < 0.9 * knobs.streams.retention_ms:
             raise self.violation(f"a record was trimmed after {youngest_ms} ms of {knobs.streams.retention_ms}")
         for table, writer in self.writers.items():
             self._expect_none(table, writer.problems)

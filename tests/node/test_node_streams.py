@@ -45,9 +45,10 @@ class Partition:
         self.now_ms = 1_700_000_000_000
         # The offset of the leader's wall clock from the true time.
         self.ahead_ms = 0
+        self.monotonic_rate = 1.0
 
     def monotonic(self) -> float:
-        return self.now_ms / 1000
+        return self.now_ms / 1000 * self.monotonic_rate
 
     def wall_ms(self) -> int:
         return self.now_ms + self.ahead_ms
@@ -215,9 +216,10 @@ def test_shards_roll_over_and_expire_and_a_removed_stream_leaves_nothing(partiti
 @pytest.mark.parametrize(
     ("at_write_ms", "later_ms"), [(0, 2 * DAY_MS), (-2 * DAY_MS, 0)], ids=["jumps ahead", "was late and is corrected"]
 )
-def test_a_record_lasts_its_retention_whatever_the_wall_clock_does(at_write_ms: int, later_ms: int) -> None:
+@pytest.mark.parametrize("rate", [1.0, 1.5])
+def test_a_record_lasts_its_retention_whatever_the_wall_clock_does(at_write_ms, later_ms, rate):
     partition = Partition()
-    partition.ahead_ms = at_write_ms
+    partition.ahead_ms, partition.monotonic_rate = at_write_ms, rate
     partition.command(open=OPEN)
     upkeep, catalog = StreamUpkeep(StreamSettings(), partition), catalog_of()
     partition.put(record(1))

@@ -25,3 +25,24 @@ def test_a_jump_back_and_drift_are_followed_at_once() -> None:
     for offset_ms in (-HOUR_MS, 0, 4000, 8000, 12_000):
         wrong.skew(offset_ms=offset_ms, rate=1.0)
         assert steady.wall_ms() == wrong.wall_ms()
+
+
+def test_a_fast_monotonic_clock_does_not_advance_the_time_while_a_jump_is_distrusted():
+    true = ManualClock()
+    steady = SteadyClock(wrong := SkewedClock(true))
+    wrong.skew(offset_ms=HOUR_MS, rate=1.5)
+    for _ in range(10):
+        true.advance(0.1)
+        assert steady.wall_ms() == pytest.approx(true.wall_ms(), abs=100)
+        true.advance(CONFIRM_JUMP_S / 10)
+
+
+def test_no_time_is_lost_to_frequent_readings_or_to_a_jump_back():
+    true = ManualClock()
+    steady = SteadyClock(wrong := SkewedClock(true))
+    for _ in range(5000):
+        true.advance(0.0002)
+        steady.elapsed_s()
+    true.advance(60)
+    wrong.skew(offset_ms=-HOUR_MS, rate=1.0)
+    assert steady.elapsed_s() == pytest.approx(61, abs=0.01)
