@@ -29,7 +29,7 @@ _FIRST_SERVED_BOUND_S = 4.0
 _OUTAGE_BOUND_S = 2.0
 _PROBE_INTERVAL_S = 0.3
 # An election, a transfer that finishes a move, and a transfer to the preferred leader. Each further move or change of
-# the preferred leader allows one more.
+# the preferred leader allows one more, unless it returns to an earlier placement.
 _NEW_TERMS_MAX = 3
 _POLL_S = 0.1
 

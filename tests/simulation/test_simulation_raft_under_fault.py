@@ -437,3 +437,18 @@ def test_the_check_of_a_healed_majority_counts_terms(start: StartCluster) -> Non
 
     with pytest.raises(Violation, match="group 1 went from term"):
         check_service(cluster, [], serve_and_transfer, steady_s=1.0)
+
+
+@pytest.mark.fast
+def test_the_check_of_a_healed_majority_allows_for_new_placements_but_not_for_flapping(start: StartCluster) -> None:
+    cluster, leaders = start(machines=3, partitions=1), []
+
+    def prefer_the_next_node(_bound_s: float) -> None:
+        leaders.append({"n1": "n2", "n2": "n3", "n3": "n1"}[cluster.leaders()[PARENT]])
+        propose(cluster, set_preferred_leaders={"leaders": {PARENT: leaders[-1]}})
+        cluster.poll_until(lambda: cluster.leaders().get(PARENT) == leaders[-1])
+
+    with pytest.raises(Violation, match="group 1 went from term"):
+        check_service(cluster, [], prefer_the_next_node, steady_s=60.0)
+    # The first transfer comes before the count starts, three placements allow four terms, and the next is too many.
+    assert len(leaders) == 1 + 4 + 1
