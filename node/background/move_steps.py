@@ -123,21 +123,23 @@ def _next_leaders(
 
 
 def settled(
-    membership: Membership, partition: catalog_pb2.Partition, *, is_committed: bool
+    membership: Membership, partition: catalog_pb2.Partition, catalog: catalog_pb2.Catalog | None, *, is_committed: bool
 ) -> data_pb2.SettledReplicas | None:
-    """Return the replica set to report to the catalog, if it is committed, matches the target and is not recorded yet.
+    """Return the replica set to report to the catalog, if it is committed, ends a move and is not recorded yet.
 
     Intermediate memberships are not reported: routers should read only from replicas that stay, and a replica that
     the catalog no longer lists may be deleted permanently.
     """
-    if not is_committed or membership.learners or membership.index <= partition.generation:
+    if not is_committed or membership.index <= partition.generation:
         return None
+    if membership.learners:
+        return _moving_back(membership, partition, zones_for_moves(catalog))
     if set(membership.voters) != set(wanted_replicas(partition)):
         return None
     return data_pb2.SettledReplicas(partition=partition.id, replicas=membership.voters, generation=membership.index)
 
 
-def moving_back(
+def _moving_back(
     membership: Membership, partition: catalog_pb2.Partition, zones: Mapping[str, str]
 ) -> data_pb2.SettledReplicas | None:
     """Return the voters to report if one of the catalog's replicas is only a learner in the committed `membership`.

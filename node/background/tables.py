@@ -30,14 +30,7 @@ from node.background.lifecycle import (
     unsettled_tables,
     without_tables,
 )
-from node.background.move_steps import (
-    missing_from_catalog,
-    movable,
-    moving_back,
-    replica_commands,
-    settled,
-    zones_for_moves,
-)
+from node.background.move_steps import missing_from_catalog, movable, replica_commands, settled
 from node.background.reports import Call, ReportSender
 from node.background.streams import StreamUpkeep
 from node.background.upgrades import UpgradeWatch, processes_behind
@@ -271,9 +264,7 @@ class TableDaemon:
         if group is None:
             return None
         if group.is_ready_leader:
-            if group.membership.learners and group.members.is_committed:
-                return moving_back(group.membership, partition, zones_for_moves(self._host.catalog))
-            return settled(group.membership, partition, is_committed=group.members.is_committed)
+            return settled(group.membership, partition, self._host.catalog, is_committed=group.members.is_committed)
         # The other voters may be waiting for a node that has left. Only the catalog can correct their membership.
         if group.leader_id is None and (
             group.journal.is_rebuilding or group.membership is group.recovery.known_membership

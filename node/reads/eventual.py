@@ -63,7 +63,7 @@ class EventualReads:
     def arrive(self, session: RouterSession, operation: data_pb2.Operation) -> bool:
         """Serve, reject or queue a read. Return True if it was queued and the partition needs a turn."""
         group = self._group
-        # A replica that holds back entries for a hung disk would return ever older items, and no new stream records.
+        # A replica whose entries wait for a hung disk would return ever older items, and no new stream records.
         is_stuck = self._disk_reads.is_rejecting and group.blocked_entries > 0
         if is_stuck or group.journal.is_rebuilding or not group.members.is_voter:
             session.refuse(operation.id, data_pb2.UNAVAILABLE)

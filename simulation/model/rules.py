@@ -117,8 +117,7 @@ def may_delete(node: str, log: Log, catalog: Catalog, is_dismissed: bool, is_mar
 def reported_generation(log: Log, catalog: Catalog) -> int:
     """Return the generation with which a leader reports its committed voters to the catalog, or 0 if it does not."""
     real = _real_catalog(catalog)
-    report = move_steps.settled(log.membership, real.partitions[0], is_committed=True)
-    report = report or move_steps.moving_back(log.membership, real.partitions[0], move_steps.zones_for_moves(real))
+    report = move_steps.settled(log.membership, real.partitions[0], real, is_committed=True)
     return report.generation if report else 0
 
 

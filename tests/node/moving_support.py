@@ -219,7 +219,7 @@ class MovingCluster:
         for group_id in host.led_groups():
             group, partition = host.group(group_id), partition_of(host.catalog, group_id)
             if partition is not None and group.is_ready_leader:
-                said = settled(group.membership, partition, is_committed=group.members.is_committed)
+                said = settled(group.membership, partition, host.catalog, is_committed=group.members.is_committed)
                 for command in replica_commands(self.catalog.catalog, {group_id: said} if said else {}):
                     self.catalog.apply(command)
         host.take_remote_catalog(self.catalog.catalog)

@@ -15,7 +15,6 @@ from node.background.move_steps import (
     TransferLeadership,
     Wait,
     missing_from_catalog,
-    moving_back,
     next_step,
     partition_of,
     preferred_leader,
@@ -26,6 +25,7 @@ from node.hosting.placement import Placement
 from replication.membership import ChangeKind, Membership, MembershipChange
 from replication.messages import Kind
 from wire import catalog_pb2, data_pb2
+from wire.levels import JOINT_MOVES_LEVEL
 
 pytestmark = pytest.mark.unit
 
@@ -161,12 +161,16 @@ def test_a_move_from_before_an_upgrade_first_fills_the_az_without_a_voter():
 
 
 def test_a_move_that_was_cancelled_too_late_is_reported_while_it_is_undone():
+    def reported(membership, partition, level=JOINT_MOVES_LEVEL):
+        catalog = catalog_pb2.Catalog(level=level, nodes=[{"id": node, "az": az} for node, az in ZONES.items()])
+        return settled(membership, partition, catalog, is_committed=True)
+
     undoing = members("124", "3", index=40)
-    report = moving_back(undoing, placed(), ZONES)
+    report = reported(undoing, placed())
     assert (tuple(report.replicas), report.generation) == (nodes("124"), 39)
-    assert moving_back(undoing, placed("124", "123", generation=39), ZONES) is None
-    assert moving_back(replace(undoing, voters=nodes("12")), placed(), ZONES) is None
-    assert moving_back(undoing, placed(), {}) is None
+    assert reported(undoing, placed("124", "123", generation=39)) is None
+    assert reported(replace(undoing, voters=nodes("12")), placed()) is None
+    assert reported(undoing, placed(), JOINT_MOVES_LEVEL - 1) is None
 
 
 def three() -> st.SearchStrategy[tuple[str, ...]]:
@@ -212,7 +216,7 @@ def test_the_steps_reach_the_target_from_any_intermediate_membership(
 def test_only_a_committed_final_membership_is_reported_to_the_catalog(
     membership: Membership, partition: catalog_pb2.Partition, is_committed: bool, is_said: bool
 ) -> None:
-    said = settled(membership, partition, is_committed=is_committed)
+    said = settled(membership, partition, None, is_committed=is_committed)
     assert (said is not None) is is_said
     if said is not None:
         assert tuple(said.replicas) == membership.voters
