@@ -23,7 +23,9 @@ class SteadyClock:
         self._clock = clock
         self._confirm_jump_s = confirm_jump_s
         self._offset_ms = clock.wall_ms()
+        # When the unconfirmed jump was first seen, and the lowest offset since then.
         self._jumped_s: float | None = None
+        self._lowest_offset_ms = 0
         # The elapsed time and both clocks at the start of the current step.
         self._elapsed_s, self._step_s, self._step_ms = 0.0, clock.monotonic(), self._offset_ms
 
@@ -41,10 +43,13 @@ class SteadyClock:
         """Return the wall time, but ignore a forward jump of the clock until it has lasted for `confirm_jump_s`."""
         wall_ms, now_s = self._clock.wall_ms(), self.elapsed_s()
         offset_ms = wall_ms - int(now_s * 1000)
-        if abs(offset_ms - self._offset_ms) > _JUMP_MS:
-            if self._jumped_s is None:
-                self._jumped_s = now_s
-            if now_s - self._jumped_s < self._confirm_jump_s:
-                return min(wall_ms, int(now_s * 1000) + self._offset_ms)
-        self._offset_ms, self._jumped_s = offset_ms, None
-        return wall_ms
+        self._lowest_offset_ms = min(self._lowest_offset_ms, offset_ms)
+        is_jump = abs(offset_ms - self._offset_ms) > _JUMP_MS
+        if is_jump and self._jumped_s is not None and now_s - self._jumped_s >= self._confirm_jump_s:
+            # Only this much of the jump has lasted. A further jump needs its own confirmation.
+            self._offset_ms, self._jumped_s = self._lowest_offset_ms, None
+        if abs(offset_ms - self._offset_ms) <= _JUMP_MS:
+            self._offset_ms, self._jumped_s = offset_ms, None
+        elif self._jumped_s is None:
+            self._jumped_s, self._lowest_offset_ms = now_s, offset_ms
+        return min(wall_ms, int(now_s * 1000) + self._offset_ms)

@@ -46,3 +46,17 @@ def test_no_time_is_lost_to_frequent_readings_or_to_a_jump_back():
     true.advance(60)
     wrong.skew(offset_ms=-HOUR_MS, rate=1.0)
     assert steady.elapsed_s() == pytest.approx(61, abs=0.01)
+
+
+@pytest.mark.parametrize("earlier_ms", [(20_000, 20_000), (-20_000, 0), (20_000, 0), (-HOUR_MS, -HOUR_MS)], ids=str)
+def test_an_earlier_jump_does_not_shorten_the_wait_for_a_later_one(earlier_ms):
+    for minutes in range(15):
+        true = ManualClock()
+        steady = SteadyClock(wrong := SkewedClock(true))
+        errors_ms = []
+        for offset_ms in [earlier_ms[0]] + [earlier_ms[1]] * minutes + [HOUR_MS] * 21:
+            true.advance(60)
+            wrong.skew(offset_ms=offset_ms, rate=1.0)
+            errors_ms.append(steady.wall_ms() - true.wall_ms())
+        assert max(errors_ms[:-11]) <= 20_000
+        assert errors_ms[-1] == HOUR_MS
