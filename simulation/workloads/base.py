@@ -26,8 +26,9 @@ WORKERS = 4
 _RETRY_S = 0.2
 _ON_DEMAND = {"BillingMode": "PAY_PER_REQUEST"}
 _SLEEP = asyncio.sleep
-# These operations respond only after they have taken effect, so they get a longer timeout.
-_SLOW_ACTIONS = frozenset(("CreateTable", "DeleteTable", "UpdateTable"))
+# These operations respond only after they have taken effect, so they get a longer timeout. So does a search, because a
+# simulated page may have a single entry instead of thousands, and each page waits for a thread.
+_SLOW_ACTIONS = frozenset(("CreateTable", "DeleteTable", "UpdateTable", "SearchVectors"))
 READS = frozenset(
     (
         "GetItem",
