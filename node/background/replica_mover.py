@@ -94,6 +94,8 @@ class ReplicaDaemon:
             move.since = now
         if not group.members.is_committed or self._confirmed_at() <= move.since:
             return False
+        if now < replica.transfer.paused_until:
+            return False  # like a write, a membership entry would make the target lose its election
         return self._step(move, group, partition, now)
 
     def _step(self, move: MoveProgress, group: RaftReplica, partition: catalog_pb2.Partition, now: float) -> bool:

@@ -14,7 +14,8 @@ from replication.raft.replica import RaftReplica
 
 # How long the target has to confirm that it could win.
 TRANSFER_CHECK_S: Final = 1.0
-# How long new work is paused for the target to catch up, and again for its campaign. After that, this leader resumes.
+# How long new work is paused for the target to catch up, and again for its campaign. The campaign gets the shortest
+# election timeout if that is longer. After that, this leader resumes.
 TRANSFER_PAUSE_S: Final = 0.5
 # A leader with a hung disk starts a transfer at most this often, so that it still serves cached items in between.
 HAND_OVER_RETRY_S: Final = 1.0
@@ -110,7 +111,7 @@ class Transfer:
             self._refused = refused
             if self._is_invited:
                 # A write that is appended before the target's vote request arrives would make the target lose.
-                self.paused_until = now + TRANSFER_PAUSE_S
+                self.paused_until = now + max(TRANSFER_PAUSE_S, group.parts.settings.election_timeout_min_s)
         is_refused = self._target in refused or (bool(refused) and not group.members.transfer_candidates)
         if now >= self.paused_until or is_refused or not group.is_leader:
             self.paused_until = 0.0

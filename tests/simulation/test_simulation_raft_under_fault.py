@@ -251,6 +251,37 @@ def test_a_stopping_leader_skips_a_follower_whose_messages_are_lost(start: Start
     assert group_on(cluster, other, PARENT).is_leader
 
 
+def invite_a_slow_follower(cluster: ScriptedCluster, extra_s: float) -> RaftReplica:
+    """Start a transfer to a follower whose vote requests will be `extra_s` late, and return that follower."""
+    old = cluster.leaders()[PARENT]
+    target = min(set(cluster.placement[PARENT]) - {old})
+    cluster.machines[old].process.host.start_transfer(PARENT, target)
+    cluster.run_until(lambda: group_on(cluster, old, PARENT).leader.has_offered_transfer)
+    for peer in cluster.machines.keys() - {target}:
+        cluster.network.slow(target, peer, 0.02, extra_s)
+    return group_on(cluster, target, PARENT)
+
+
+@pytest.mark.fast
+def test_a_move_does_not_make_the_target_of_a_transfer_lose_its_election(start: StartCluster) -> None:
+    cluster = start(machines=4, partitions=1)
+    move(cluster, PARENT, *({"n1": "n4", "n4": "n1"}.get(node, node) for node in cluster.placement[PARENT]))
+    group = group_on(cluster, cluster.leaders()[PARENT], PARENT)
+    cluster.run_until(lambda: group.membership.learners and group.members.is_committed)
+    term, target = group.term, invite_a_slow_follower(cluster, 0.2)
+    cluster.run_for(0.25)
+    assert (target.is_leader, target.term) == (True, term + 1)
+
+
+@pytest.mark.fast
+def test_writes_wait_for_one_election_timeout_while_the_target_of_a_transfer_campaigns(start: StartCluster) -> None:
+    slow = ReplicationSettings(election_timeout_min_s=1.5, election_timeout_max_s=3.0)
+    cluster = start(machines=3, partitions=1, replication=slow)
+    term, target = group_on(cluster, "n1", PARENT).term, invite_a_slow_follower(cluster, 0.8)
+    assert longest_outage_s(cluster, PARENT, seconds=1.5) < 1.0
+    assert (target.is_leader, target.term) == (True, term + 1)
+
+
 def test_a_slow_preferred_leader_takes_over_in_one_term(start: StartCluster) -> None:
     cluster = start(machines=3, partitions=1)
     preferred = cluster.leaders()[PARENT]
