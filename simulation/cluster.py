@@ -209,6 +209,15 @@ class Cluster:
         running = [(machine, machine.process) for machine in self.machines.values() if machine.process is not None]
         return next(filter(None, (leftover_data(machine, process.host) for machine, process in running)), "")
 
+    def check_for_leftover_data(self, bound_s: float) -> None:
+        """Raise Violation if a disk has leftover data while the cluster is quiescent.
+
+        The catalog may start a move at any time, and no replica uses a snapshot until it has arrived in full.
+        """
+        self.world.wait_until_resolved(lambda: self.leftover_data() and self.pending_work(), bound_s, poll_s=0.1)
+        if left := self.leftover_data():
+            raise self.world.violation(left)
+
     def _pending_router_work(self, newest: int) -> str:
         for router in self.routers.values():
             if router.process is None:

@@ -93,9 +93,7 @@ class Run:
         workloads.finish(self.cluster.pending_work)
         if not self.knobs.faults and self.cluster.clients.last_failure:
             raise world.violation(f"a request failed without any fault: {self.cluster.clients.last_failure}")
-        left = self.cluster.leftover_data()
-        if left:
-            raise world.violation(left)
+        self.cluster.check_for_leftover_data(self.knobs.convergence_bound_s)
         self.cluster.check_for_plaintext(self.cluster.machines)
         workloads.check()
 

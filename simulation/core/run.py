@@ -98,8 +98,8 @@ class CoreRun:
             cluster.checks.situations.add(GROUP_STOPPED)
         world.wait_until_resolved(self._pending_work, _HEALING_BOUND_S, _POLL_S)
         self._retry_until_served(_HEALING_BOUND_S, (Action.READ,), "after the faults")
-        if not self._stopped and (left := cluster.leftover_data()):
-            raise world.violation(left)
+        if not self._stopped:
+            cluster.check_for_leftover_data(_HEALING_BOUND_S)
         self.clients.check()
 
     def _pairs(self) -> list[set[str]]:

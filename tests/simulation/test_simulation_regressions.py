@@ -522,6 +522,18 @@ def test_a_cluster_is_not_at_rest_while_a_follower_has_a_partial_snapshot(start_
     assert "has a partial snapshot" in cluster.pending_work()
 
 
+def test_the_snapshot_of_a_move_in_progress_is_not_leftover_data(start_cluster):
+    replication = ReplicationSettings(log_entries_kept=2, snapshot_chunk_bytes=100, snapshot_window_chunks=1)
+    cluster = start_cluster(machines=4, partitions=1, replication=replication)
+    cluster.request("CreateTable", TableName=TABLE, **table_shape(("k",)))
+    for number in range(10):
+        cluster.request("PutItem", TableName=TABLE, Item={"k": {"S": str(number)}})
+    Faults(cluster).operator.move(1)
+    cluster.run_until(cluster.leftover_data)
+    assert "still moving" in cluster.pending_work()
+    cluster.check_for_leftover_data(TIMEOUT_S)
+
+
 def test_replicas_are_checked_after_a_turn_but_not_after_a_range_read(start_cluster: StartCluster) -> None:
     """A range read can run between a snapshot's last chunk and the turn that writes the switch to it."""
     cluster = start_cluster()
