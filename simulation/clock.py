@@ -51,7 +51,8 @@ class DriftingClock:
     def jump(self, milliseconds: int) -> None:
         """Move the wall clock forward, or back if `milliseconds` is negative."""
         self._wall_offset_ms += milliseconds
-        self.jumped_at = self._world.now
+        if milliseconds:
+            self.jumped_at = self._world.now
 
     def correct(self) -> None:
         """Set the wall clock to within 50 ms of true time, as a time server would."""

@@ -26,9 +26,8 @@ WORKERS = 4
 _RETRY_S = 0.2
 _ON_DEMAND = {"BillingMode": "PAY_PER_REQUEST"}
 _SLEEP = asyncio.sleep
-# These operations respond only after they have taken effect, so they get a longer timeout. So does a search, because a
-# simulated page may have a single entry instead of thousands, and each page waits for a thread.
-_SLOW_ACTIONS = frozenset(("CreateTable", "DeleteTable", "UpdateTable", "SearchVectors"))
+# These operations respond only after they have taken effect, so they get a longer timeout.
+_SLOW_ACTIONS = frozenset(("CreateTable", "DeleteTable", "UpdateTable"))
 READS = frozenset(
     (
         "GetItem",
@@ -125,7 +124,10 @@ class Workload:
     async def send(self, worker: int, action: str, request: dict[str, Any]) -> ClientResponse:
         """Send one request, usually to the router in the worker's zone."""
         router_id = self.clients.choose_router(self.rng, ROUTERS[worker % len(ROUTERS)])
-        timeout_s = self.context.knobs.client_timeout_s * (4 if action in _SLOW_ACTIONS else 1)
+        knobs = self.context.knobs
+        # Each page of a search waits for a thread, and a real page has thousands of entries.
+        is_slow = action in _SLOW_ACTIONS or (action == "SearchVectors" and knobs.search_page_entries == 1)
+        timeout_s = knobs.client_timeout_s * (4 if is_slow else 1)
         response = await self.clients.send(router_id, action, request, timeout_s, may_use_sdk=self.uses_sdk)
         if action in READS and response.outcome is RequestOutcome.UNKNOWN and "Internal" in response.code:
             raise self.context.world.violation(f"a read returned {response.code}: {action} {request}")

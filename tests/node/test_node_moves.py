@@ -171,6 +171,7 @@ def test_a_move_that_was_cancelled_too_late_is_reported_while_it_is_undone():
     assert reported(undoing, placed("124", "123", generation=39)) is None
     assert reported(replace(undoing, voters=nodes("12")), placed()) is None
     assert reported(undoing, placed(), JOINT_MOVES_LEVEL - 1) is None
+    assert reported(members("123", "4", index=40), placed(target="124")) is None, "the learner of an ordinary move"
 
 
 def three() -> st.SearchStrategy[tuple[str, ...]]:
