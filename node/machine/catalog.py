@@ -20,9 +20,17 @@ from wire import catalog_pb2, log_pb2
 
 
 class CatalogPartitionState(PartitionState):
-    def __init__(self, store: Store, group_id: int, hybrid_clock: HybridClock, changed: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        store: Store,
+        group_id: int,
+        hybrid_clock: HybridClock,
+        changed: Callable[[], None],
+        newest: Callable[[], catalog_pb2.Catalog | None],
+    ) -> None:
         self.catalog = CatalogState()
         self._changed = changed
+        self._newest = newest
         super().__init__(store, group_id, hybrid_clock)
 
     def _use_generation(self, generation: Generation, own: dict[bytes, bytes], /) -> None:
@@ -46,7 +54,7 @@ class CatalogPartitionState(PartitionState):
 
         An id must not be reused, because partitions may still hold rows of a table that the catalog has lost.
         """
-        self.catalog.skip_forgotten()
+        self.catalog.skip_forgotten(self._newest())
         self._save()
         return super().recover_from_quorum_loss()
 

@@ -522,6 +522,23 @@ def test_a_cluster_is_not_at_rest_while_a_follower_has_a_partial_snapshot(start_
     assert "has a partial snapshot" in cluster.pending_work()
 
 
+def test_the_catalog_accepts_changes_after_its_disks_have_lost_an_earlier_recovery(start_cluster):
+    cluster = start_cluster(machines=4, partitions=1, may_lose=True)
+    moment, voters = cluster.world.now, [cluster.machines[node] for node in cluster.placement[0]]
+    losses, table_ids = [{voter: voter.cut_store(moment) for voter in voters} for _ in range(2)], set()
+    for number, stores in enumerate(losses):
+        # The routers and the fourth node keep running with their copies of the catalog.
+        cluster.checks.forget_since(moment)
+        for voter, store in stores.items():
+            voter.continue_with(store, 0.1, is_replaced=False)
+        cluster.settle()
+        cluster.request("CreateTable", TableName=f"Table{number}", **table_shape(("k",)))
+        (table,) = cluster.newest_catalog().tables
+        assert table.name == f"Table{number}"
+        table_ids.add(table.table_id)
+    assert len(table_ids) == 2
+
+
 def test_the_snapshot_of_a_move_in_progress_is_not_leftover_data(start_cluster):
     replication = ReplicationSettings(log_entries_kept=2, snapshot_chunk_bytes=100, snapshot_window_chunks=1)
     cluster = start_cluster(machines=4, partitions=1, replication=replication)

@@ -344,6 +344,14 @@ def test_ids_and_versions_that_were_forgotten_are_not_given_out_again() -> None:
     assert anew.apply(create("c")).table.table_id > table_id
 
 
+def test_a_catalog_that_has_lost_its_bootstrap_continues_from_a_surviving_copy() -> None:
+    """A node that has a copy proposes no second bootstrap."""
+    state, copy = CatalogState(), made_with_indexes().catalog
+    state.skip_forgotten(copy)
+    assert state.version > copy.version
+    assert state.catalog.tables == copy.tables
+
+
 def test_a_change_replaces_settings_and_adds_and_deletes_at_once() -> None:
     state = made_with_indexes()
     before = state.apply(activate(1)).table

@@ -79,6 +79,18 @@ def recover(state, level=SKIPPED_PARTITION_IDS_LEVEL):
     state.skip_forgotten()
 
 
+def test_a_recovery_skips_the_partition_ids_of_a_forgotten_recovery(state):
+    state.apply(pb.CatalogCommand(set_level=pb.SetLevel(level=SKIPPED_PARTITION_IDS_LEVEL)))
+    before = state.snapshot()
+    recover(state)
+    plan(state, 1, at(32))
+    forgotten = state.catalog
+    state.restore(before)
+    state.skip_forgotten(forgotten)
+    plan(state, 1, at(32))
+    assert state.catalog.partitions[1].split.child > forgotten.partitions[1].split.child > 0
+
+
 def test_a_recovery_skips_partition_ids_which_do_not_count_toward_the_limit(state):
     recover(state)
     assert plan(state, 1, at(32), count_max=3).outcome == pb.CATALOG_OK

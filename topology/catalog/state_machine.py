@@ -143,12 +143,18 @@ class CatalogState:
             raise ValueError(f"not a catalog snapshot: {error}") from error
         self._load(catalog)
 
-    def skip_forgotten(self) -> None:
-        """Skip all versions and ids that lost changes may have used, so that a recovered catalog never reuses them."""
-        if self.version != 0:
-            self._base.version += LOST_CHANGES_MAX
-        self._base.next_table_id += LOST_CHANGES_MAX
-        splits.skip_forgotten_ids(self._base)
+    def skip_forgotten(self, newest: pb.Catalog | None = None) -> None:
+        """Skip all versions and ids that lost changes may have used, so that a recovered catalog never reuses them.
+
+        `newest` is the newest copy that has survived in memory. It is far ahead if an earlier recovery was lost too.
+        """
+        newest = newest or self.catalog
+        if newest.version:
+            if not self.version:
+                self._load(newest)
+            self._base.version = max(self.version, newest.version) + LOST_CHANGES_MAX
+        self._base.next_table_id = max(self._base.next_table_id, newest.next_table_id) + LOST_CHANGES_MAX
+        splits.skip_forgotten_ids(self._base, newest)
         self._assembled = None
 
     def _load(self, catalog: pb.Catalog) -> None:

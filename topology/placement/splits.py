@@ -88,13 +88,13 @@ def has_plans(catalog: pb.Catalog) -> bool:
     return any(partition.split.child for partition in catalog.partitions)
 
 
-def skip_forgotten_ids(catalog: pb.Catalog) -> None:
+def skip_forgotten_ids(catalog: pb.Catalog, newest: pb.Catalog | None = None) -> None:
     """Skip the partition ids that the catalog may have assigned to splits before it lost its latest changes.
 
     A partition may still know of such a split. If another split reused the id, the rows of its child would be deleted.
     """
     if catalog.level >= SKIPPED_PARTITION_IDS_LEVEL:
-        catalog.last_partition_id = _last_id(catalog) + FORGOTTEN_SPLITS_MAX
+        catalog.last_partition_id = max(_last_id(catalog), _last_id(newest or catalog)) + FORGOTTEN_SPLITS_MAX
 
 
 def _last_id(catalog: pb.Catalog) -> int:
