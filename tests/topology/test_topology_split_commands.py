@@ -80,7 +80,7 @@ def recover(state, level=SKIPPED_PARTITION_IDS_LEVEL):
 
 
 def test_a_recovery_skips_the_partition_ids_of_a_forgotten_recovery(state):
-    state.apply(pb.CatalogCommand(set_level=pb.SetLevel(level=SKIPPED_PARTITION_IDS_LEVEL)))
+    assert state.catalog.level < SKIPPED_PARTITION_IDS_LEVEL, "the upgrade is forgotten too"
     before = state.snapshot()
     recover(state)
     plan(state, 1, at(32))

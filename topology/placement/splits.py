@@ -93,8 +93,9 @@ def skip_forgotten_ids(catalog: pb.Catalog, newest: pb.Catalog | None = None) ->
 
     A partition may still know of such a split. If another split reused the id, the rows of its child would be deleted.
     """
-    if catalog.level >= SKIPPED_PARTITION_IDS_LEVEL:
-        catalog.last_partition_id = max(_last_id(catalog), _last_id(newest or catalog)) + FORGOTTEN_SPLITS_MAX
+    newest = newest or catalog
+    if max(catalog.level, newest.level) >= SKIPPED_PARTITION_IDS_LEVEL:
+        catalog.last_partition_id = max(_last_id(catalog), _last_id(newest)) + FORGOTTEN_SPLITS_MAX
 
 
 def _last_id(catalog: pb.Catalog) -> int:
