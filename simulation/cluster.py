@@ -214,7 +214,9 @@ class Cluster:
 
         The catalog may start a move at any time, and no replica uses a snapshot until it has arrived in full.
         """
-        self.world.wait_until_resolved(lambda: self.leftover_data() and self.pending_work(), bound_s, poll_s=0.1)
+        if not self.leftover_data():
+            return
+        self.world.wait_until_resolved(self.pending_work, bound_s, poll_s=0.1)
         if left := self.leftover_data():
             raise self.world.violation(left)
 

@@ -542,13 +542,14 @@ def test_the_catalog_accepts_changes_after_its_disks_have_lost_an_earlier_recove
 def test_the_snapshot_of_a_move_in_progress_is_not_leftover_data(start_cluster):
     replication = ReplicationSettings(log_entries_kept=2, snapshot_chunk_bytes=100, snapshot_window_chunks=1)
     cluster = start_cluster(machines=4, partitions=1, replication=replication)
-    cluster.request("CreateTable", TableName=TABLE, **table_shape(("k",)))
+    create_table(cluster)
     for number in range(10):
         cluster.request("PutItem", TableName=TABLE, Item={"k": {"S": str(number)}})
     Faults(cluster).operator.move(1)
     cluster.run_until(cluster.leftover_data)
     assert "still moving" in cluster.pending_work()
     cluster.check_for_leftover_data(TIMEOUT_S)
+    assert not cluster.pending_work()
 
 
 def test_replicas_are_checked_after_a_turn_but_not_after_a_range_read(start_cluster: StartCluster) -> None:
