@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from functools import cache
+from pathlib import Path
 from typing import Any, Final
 
 from dynamo.errors import DynamoError
@@ -25,6 +26,9 @@ _DESCRIBED: Final = ("TableName", "AttributeDefinitions", "KeySchema", "StreamSp
 _DESCRIBED_INDEX: Final = ("IndexName", "KeySchema", "Projection")
 _VECTOR_INDEX: Final = ("IndexName", "VectorAttribute", "Dimensions", "DistanceFunction", "SearchSchema", "Projection")
 
+# Is given each object of a request, and the names that its members may have.
+NameCheck = Callable[[Node, Collection[str]], None]
+
 
 @dataclass(frozen=True, slots=True)
 class Definition:
@@ -34,13 +38,23 @@ class Definition:
     parsed: CreateTableRequest
     # The table's logical id in a template. An item file may be named after it.
     alias: str = ""
-    # Items in DynamoDB JSON.
+    # Items in DynamoDB JSON or plain JSON, and files with more of them.
     items: list[Node] = field(default_factory=list)
+    item_files: list[Path] = field(default_factory=list)
 
 
-def define(request: Node, *, ttl_attribute: str = "", replicas: Replicas | None = None) -> Definition:
+def check_names(node: Node, known: Collection[str]) -> None:
+    """Raise CommandError for a member that is not `known`. Ignoring a typo would create a different table."""
+    for name, member in node.members().items():
+        if name not in known:
+            raise member.refuse(f"unknown property{did_you_mean(name, known)}")
+
+
+def define(
+    request: Node, *, ttl_attribute: str = "", replicas: Replicas | None = None, check: NameCheck = check_names
+) -> Definition:
     """Validate a CreateTable request, whose numbers and booleans may be strings. Raises CommandError."""
-    body = _typed(request, _create_table_shape())
+    body = _typed(request, _create_table_shape(), check)
     replicas = replicas or Replicas()
     try:
         body = validator_for("CreateTable").validate(body)
@@ -87,13 +101,6 @@ def region_name(node: Node) -> str:
     return name
 
 
-def check_names(node: Node, known: Collection[str]) -> None:
-    """Raise CommandError for a member that is not `known`. Ignoring a typo would create a different table."""
-    for name, member in node.members().items():
-        if name not in known:
-            raise member.refuse(f"unknown property{did_you_mean(name, known)}")
-
-
 @cache
 def _create_table_shape() -> Shape:
     return input_shape("CreateTable")
@@ -105,18 +112,18 @@ def checked_member(node: Node, name: str) -> Any:
     return node.value
 
 
-def _typed(node: Node, shape: Shape) -> Any:
+def _typed(node: Node, shape: Shape, check: NameCheck = check_names) -> Any:
     """Return the node's value, converted to the JSON types that `shape` requires."""
     if shape.kind == "Structure":
-        check_names(node, [member.name for member in shape.members])
+        check(node, [member.name for member in shape.members])
         for member in shape.members:
             if member.required and node[member.name].value is None:
                 raise node.refuse(f"{member.name} is required")
         given = [member for member in shape.members if node[member.name].value is not None]
-        return {member.name: _typed(node[member.name], member.shape) for member in given}
+        return {member.name: _typed(node[member.name], member.shape, check) for member in given}
     if shape.kind == "List":
         assert shape.element is not None
-        return [_typed(element, shape.element) for element in node.elements()]
+        return [_typed(element, shape.element, check) for element in node.elements()]
     if shape.kind == "Boolean":
         return node.flag()
     text = node.text()

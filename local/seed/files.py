@@ -37,8 +37,10 @@ _JSON_ENDINGS: Final = (".json", ".jsonl", ".ndjson")
 _YAML_ENDINGS: Final = (".yaml", ".yml")
 _CSV_ENDINGS: Final = (".csv", ".tsv")
 _ENDINGS: Final = (*_JSON_ENDINGS, *_YAML_ENDINGS, *_CSV_ENDINGS, ".template")
-SCRIPT_ENDINGS: Final = (".js", ".cjs", ".mjs", ".ts")
+SCRIPT_ENDINGS: Final = (".js", ".cjs", ".mjs", ".ts", ".cts", ".mts")
 _SCRIPT_HINT: Final = "use the output of `serverless print` or `cdk synth`"
+_JEST_HINT: Final = "give it to the npm package trizone-test, or save the object that it exports as JSON"
+_TERRAFORM_NAME: Final = re.compile(r"(\.tf(?:vars)?(?:\.json)?)(?:\.gz|\.zst)?$")
 _EXPORT_MANIFEST: Final = re.compile(r"manifest-(?:summary|files)\.json")
 _JSON_START: Final = re.compile(r"\s*[\[{]")
 _YAML_START: Final = re.compile(r"""(?:\s|#.*+)*+(?:---|%YAML|(?:- +)?["']?\w+["']?:\s)""")
@@ -148,9 +150,11 @@ def syntax_of(file: SeedFile) -> Syntax:
     if len(head) < _HEAD_BYTES and not text.strip():
         return Syntax.EMPTY
     if ending in SCRIPT_ENDINGS and not (_JSON_START.match(text) or _YAML_START.match(text)):
-        raise refusal(str(file), "the file is a script, and a seed never runs code", _SCRIPT_HINT)
-    if ending == ".tf":
-        raise refusal(str(file), "the name of a Terraform file must end in .tf, in lower case", "rename the file")
+        hint = _JEST_HINT if "jest" in file.path.name or re.search(r"\b(?:basePort|tables):", text) else _SCRIPT_HINT
+        raise refusal(str(file), "the file is a script, and a seed never runs code", hint)
+    if terraform := _TERRAFORM_NAME.search(file.path.name.lower()):
+        reason = f"the name of a Terraform file must end in {terraform[1]}, in lower case"
+        raise refusal(str(file), reason, "rename the file")
     if ending in _CSV_ENDINGS:
         return Syntax.CSV
     if ending in _YAML_ENDINGS or _YAML_START.match(text):

@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, suppress
 from functools import partial
+from itertools import chain
 from pathlib import Path
 from typing import Any, Final
 
@@ -30,6 +31,7 @@ from local.seed.files import (
 )
 from local.seed.inputs import Inputs
 from local.seed.items import Budget, TableItems
+from local.seed.jest import is_jest_config, read_jest_config
 from local.seed.model import Seed
 from local.seed.nodes import Node, refusal
 from local.seed.references import mentions_service, scan_service
@@ -44,7 +46,7 @@ from services.imports.files import FileReader
 TABLES_MAX: Final = 2500
 _DEFINITIONS: Final = (
     "a CreateTable request, a CloudFormation or SAM template, a serverless.yml, a Terraform file, "
-    "or a NoSQL Workbench model"
+    "a NoSQL Workbench model, or the configuration of jest-dynamodb or jest-dynalite as JSON"
 )
 _TERRAFORM_ENDINGS: Final = (".tf", ".tf.json", ".tfvars", ".tfvars.json")
 _TERRAFORM_TABLE: Final = re.compile(rb'resource\s+"?aws_dynamodb_table\b|\bmodule\s+"')
@@ -184,7 +186,7 @@ class _SeedReader:
             return False
         with closing(json_records(file, is_template)) as records:
             first = next(records, None)
-            if first is None or not (is_table(first.value) or is_template(first.value) or is_model(first.value)):
+            if first is None or not _is_definition(first.value):
                 return False
             self._add_tables(file, [first])
             self._add_tables(file, records)
@@ -192,14 +194,14 @@ class _SeedReader:
 
     def _add_tables(self, file: SeedFile, records: Iterable[Node]) -> None:
         for record in records:
-            definitions = list(self._definitions(record))
+            definitions = list(self._definitions(record, file))
             # A file without tables is an error only if given explicitly. A directory may hold other stacks' templates.
             if not definitions and not file.directories:
                 raise record.refuse("the file defines no table, or only tables whose conditions are false")
             for definition in definitions:
                 self._add_table(definition)
 
-    def _definitions(self, record: Node) -> Iterable[Definition]:
+    def _definitions(self, record: Node, file: SeedFile) -> Iterable[Definition]:
         members = record.value if isinstance(record.value, dict) else {}
         if is_template(members):
             return read_template(record, self._inputs)
@@ -207,6 +209,9 @@ class _SeedReader:
             return read_model(record)
         if is_table(members):
             return [read_table(record)]
+        # YAML is read as text, which would turn the numbers in the items into strings.
+        if is_jest_config(members) and syntax_of(file) is Syntax.JSON:
+            return read_jest_config(record, self._inputs)
         if is_service(members):
             return read_service(record, self._inputs)
         raise record.refuse(f"expected {_DEFINITIONS}", "put items in a JSON or CSV file of their own")
@@ -218,7 +223,7 @@ class _SeedReader:
         if len(self.tables) >= TABLES_MAX:
             raise refusal(origin, f"a seed can have at most {TABLES_MAX} tables")
         self.tables[name] = TableItems(definition, self._budget)
-        for item in definition.items:
+        for item in chain(definition.items, *(json_records(SeedFile(path)) for path in definition.item_files)):
             self.tables[name].add_json(item)
 
     def _read_item_files(self, files: Sequence[SeedFile]) -> None:
@@ -326,9 +331,12 @@ def _has_tables(file: SeedFile) -> bool:
     """Whether a file can be parsed and begins with a definition."""
     with suppress(CommandError), closing(json_records(file, is_template)) as records:
         first = next(iter(yaml_records(file, _is_lazy)) if syntax_of(file) is Syntax.YAML else records, None)
-        members = first.value if first and isinstance(first.value, dict) else {}
-        return is_table(members) or is_template(members) or is_model(members)
+        return first is not None and isinstance(first.value, dict) and _is_definition(first.value)
     return False
+
+
+def _is_definition(record: dict[str, Any]) -> bool:
+    return is_table(record) or is_template(record) or is_model(record) or is_jest_config(record)
 
 
 def _is_lazy(record: dict[str, Any]) -> bool:

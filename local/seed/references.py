@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from local.base.errors import CommandError
+from local.seed.dotenv import parse_dotenv
 from local.seed.files import FILES_MAX, SCRIPT_ENDINGS, YAML_BYTES_MAX, SeedFile, opened, yaml_document
 from local.seed.inputs import Inputs
 from local.seed.intrinsics import Unresolved, unresolved
@@ -19,12 +20,11 @@ from local.seed.nodes import Node, recast
 from local.seed.templates import mentions_table
 from runtime.texts import encoding_of
 
-_DATA_ENDINGS: Final = (".yml", ".yaml", ".json")
+_DATA_ENDINGS: Final = (".yml", ".yaml", ".json", ".tfstate")
 _SERVICE: Final = re.compile(r"""^service\s*:|"service"\s*:""", re.MULTILINE)
 _FILE: Final = re.compile(r"\bfile\(([^()\n]{1,1000})\)")
 _INNERMOST_VARIABLE: Final = re.compile(r"\$\{[^{}]*\}")
 _PARAMETER: Final = re.compile(r"\b(?:opt|env|param):\s*([\w.-]+)")
-_ASSIGNMENT: Final = re.compile(r"""^[ \t]*(?:export +)?([\w.-]+)[ \t]*=[ \t]*(?:"(.*?)"|'(.*?)'|([^#\r\n]*))""", re.M)
 
 
 class WithoutTables(Unresolved):
@@ -118,5 +118,4 @@ class ReferencedFiles:
 
     def dotenv(self, name: str) -> dict[str, str]:
         """Return the variables of a .env file, or {} if it does not exist."""
-        assignments = _ASSIGNMENT.findall(_text_of(self._path(name))) if self.exists(name) else []
-        return {key: double or single or bare.strip() for key, double, single, bare in assignments}
+        return parse_dotenv(_text_of(self._path(name))) if self.exists(name) else {}

@@ -12,10 +12,12 @@ from pathlib import Path
 from typing import Final
 
 from dynamo.arns import own_account
+from local.seed.dotenv import dotenv_orders
 from local.seed.inputs import Inputs, parameter_hint
 from local.seed.intrinsics import TEXT_CHARACTERS_MAX, Effort, Unresolved, joined, unresolved
 from local.seed.nodes import Node, strings_in
 from local.seed.references import ReferencedFiles
+from topology.settings.yaml_lines import Unquoted
 
 DEFAULT_STAGE: Final = "dev"
 # CloudFormation's ${Name} and ${AWS::Region} are not variables.
@@ -23,6 +25,9 @@ _START: Final = re.compile(r"(?<!\\)\$\{(?=\s*(?:[a-z][\w.-]*(?:\(|:(?!:))|\$\{)
 _TOKEN: Final = re.compile(r"""(?<=[{(,:])\s*(?:'[^']*'|"[^"]*")|[{}(),]""")
 _LITERAL: Final = re.compile(r"""'(.*)'|"(.*)"|(-?[0-9.]+|true|false)""", re.DOTALL)
 _SOURCE: Final = re.compile(r"([\w.-]+)(?:\((.*?)\))?\s*(?::(.*))?", re.DOTALL)
+_NUMBER: Final = re.compile(r"[-+]?(?:(0x[0-9a-fA-F]+|0o[0-7]+|0b[01]+)|(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][-+]?\d+)?)")
+# Version 3 resolves these sources only after it has filled in the provider's defaults.
+_LATE_SOURCE: Final = re.compile(r"param:|opt:(?!stage$|region$)")
 
 
 class Variables:
@@ -32,15 +37,16 @@ class Variables:
         self._service = service
         self._inputs = inputs
         self._files = ReferencedFiles(Path(service.file).parent, inputs)
-        has_plugin = "serverless-dotenv-plugin" in strings_in(service["plugins"].value)
-        self._uses_dotenv = reads_dotenv and (has_plugin or service["useDotenv"].value in ("true", "True", True))
+        self._reads_dotenv = reads_dotenv
+        self._unset: set[str] = set()
+        self._version = _major_version(str(service["frameworkVersion"].value))
         self._effort = Effort()
         self._values: dict[tuple[object, ...], Node] = {}
 
     def expanded(self, node: Node) -> Node:
         """Expand the variables in the node, but not in its members or elements. The result may be in another file."""
         if not (isinstance(node.value, str) and _START.search(node.value)):
-            return node.checked()
+            return _respelled(node) if isinstance(node.value, Unquoted) else node.checked()
         if (key := (node.file, node.path, node.value)) not in self._values:
             self._values[key] = self._effort.nested(node, self._interpolated)
         return self._values[key]
@@ -51,6 +57,8 @@ class Variables:
         for name in names:
             if isinstance(node.value, list) and name in map(str, range(len(node.value))):
                 node = self.expanded(node.elements()[int(name)])
+            elif isinstance(node.value, list | str if name == "length" else str) and re.fullmatch(r"length|\d+", name):
+                raise unresolved(node, f"a variable reads the JavaScript property {name!r} of this value")
             else:
                 node = self.expanded(node[name]) if isinstance(node.value, dict) else node.holding(None)
         return node
@@ -58,9 +66,14 @@ class Variables:
     def stack_name(self) -> str:
         """The name that the framework gives the service's stack."""
         name = self.at(self._service, "provider", "stackName")
-        return f"{self._own(['service']).text()}-{self._stage()}" if name.value is None else name.text()
+        return f"{self._name()}-{self.stage()}" if name.value is None else name.text()
 
-    def _stage(self) -> str:
+    def _name(self) -> str:
+        name = self.at(self._service, "service")
+        return (self.at(name, "name") if isinstance(name.value, dict) else name).text()
+
+    def stage(self) -> str:
+        """The stage that is being seeded."""
         return self._inputs.parameter("stage") or self._provided("stage", lambda: DEFAULT_STAGE)
 
     def _region(self) -> str:
@@ -88,17 +101,20 @@ class Variables:
     def _first(self, node: Node, choices: list[str]) -> Node:
         """Evaluate a variable's source and fallbacks in order, and return the first value found."""
         reasons, hints = [], []
-        for choice in choices:
+        for position, choice in enumerate(choices, 1):
             if choice == "null":
                 return node.holding(None)
             if literal := _LITERAL.fullmatch(choice):
-                return self.expanded(node.holding(literal[literal.lastindex or 0]))
+                return self.expanded(node.holding(Unquoted(choice) if literal[3] else choice[1:-1]))
             expanded = self.expanded(node.holding(choice))
             if choice.startswith("${"):
                 return expanded
             if not (parts := _SOURCE.fullmatch(expanded.text())) or parts.lastindex == 1:
                 raise node.refuse(f"{choice!r} is not a variable", "put a literal fallback in quotes")
-            value = self._read(node, parts)
+            is_last = position == len(choices)
+            value = self._read(node, parts, is_last)
+            if value.value is None and (is_last or any(map(_LATE_SOURCE.match, choices[:position]))):
+                value = self._assumed(node, parts[0])
             if value.value is not None:
                 return value
             source, argument, address = _fields(parts)
@@ -107,57 +123,102 @@ class Variables:
             hints += [parameter_hint(address)] if source in ("opt", "env", "param") else []
         raise unresolved(node, ", and ".join(reasons), hints[0] if hints else "define the value, or add a fallback")
 
-    def _read(self, node: Node, parts: re.Match[str]) -> Node:
+    def _read(self, node: Node, parts: re.Match[str], is_last: bool) -> Node:
         variable, (source, argument, address) = parts[0], _fields(parts)
         names = address.split(".") if address else []
         if source == "self":
-            return self._own(names)
+            return node.holding(self._name()) if names == ["service"] else self.at(self._service, *names)
         if source == "file":
             return self.at(self._files.read(node, argument), *names)
         if source == "strToBool":
             return node.holding(argument == "1" or (argument != "0" and node.holding(argument).flag()))
-        if known := {"sls:stage": self._stage, "aws:region": self._region, "aws:accountId": own_account}.get(variable):
+        if known := {"sls:stage": self.stage, "aws:region": self._region, "aws:accountId": own_account}.get(variable):
             return node.holding(known())
         given = self._inputs.parameter(address if source in ("opt", "env", "param") else variable)
         if given is not None or source == "opt":
             return node.holding(given)
         if source == "env":
-            return node.holding(self._environment(node, address))
+            return node.holding(self._environment(node, address, is_last))
         if source == "param":
             return self._stage_parameter(address)
         raise unresolved(node, f"cannot resolve ${{{variable}}} without deploying", parameter_hint(variable))
 
-    def _own(self, names: list[str]) -> Node:
-        if names in (["service"], ["service", "name"]):
-            name = self.at(self._service, "service")
-            return self.at(name, "name") if isinstance(name.value, dict) else name
-        value = self.at(self._service, *names)
-        if value.value is None and names in (["provider", "stage"], ["provider", "region"]):
-            return value.holding(self._stage() if names[1] == "stage" else self._region())
-        return value
+    def _assumed(self, node: Node, variable: str) -> Node:
+        """Return the default that versions 1 and 2 give a setting. Later versions mostly leave it unset."""
+        defaults = {"provider.stage": self.stage, "provider.region": self._region, "service.name": self._name}
+        if not (default := defaults.get(setting := variable.removeprefix("self:").strip())):
+            return node.holding(None)
+        if self._version not in (1, 2):
+            self._inputs.warn(f"{self._service.file}: {setting} is not set, so {default()!r} is assumed")
+        return node.holding(default())
 
     def _stage_parameter(self, name: str) -> Node:
-        for stage in (self._stage(), "default"):
-            for path in (("params", stage, name), ("stages", stage, "params", name)):
+        for stage in (self.stage(), "default"):
+            old, new = ("params", stage, name), ("stages", stage, "params", name)
+            for path in (old,) if self._version == 3 else (old, new):
                 if (value := self.at(self._service, *path)).value is not None:
                     return value
         return value
 
-    def _environment(self, node: Node, name: str) -> str | None:
-        if (value := self._inputs.variable(name)) is not None or not self._uses_dotenv:
+    def _environment(self, node: Node, name: str, is_last: bool) -> str | None:
+        if (value := self._inputs.variable(name)) is not None:
             return value
-        if self._inputs.is_upload:
+        if not self._reads_dotenv:
+            self._unset.add(name)
+            return None
+        if self._inputs.is_upload and self._dotenvs[0]:
             self._inputs.warn(f"{node.where}: .env files are not uploaded; if one sets {name}, give it as a parameter")
-        return self._dotenv.get(name)
+        values = [next((file[name] for file in files if name in file), None) for files in self._dotenvs]
+        # Without a fallback, the service can be deployed only by a version that finds a value.
+        value, *others = [one for one in values if one is not None or not is_last] or [None]
+        if set(others) - {value}:
+            self._inputs.warn(
+                f"{node.where}: only some versions of Serverless read {name} from the .env file, and it is "
+                f"{'ignored' if value is None else 'used'} here; set frameworkVersion, or {parameter_hint(name)}"
+            )
+        if value and "$" in value:
+            raise unresolved(node, f"the .env file defines {name} in terms of another variable", parameter_hint(name))
+        return value
 
     @cached_property
-    def _dotenv(self) -> dict[str, str]:
+    def _dotenvs(self) -> list[list[dict[str, str]]]:
+        """The variables in each file of `dotenv_orders`."""
+        # The settings that select the .env files must be determined without reading any.
+        early = Variables(self._service, self._inputs, reads_dotenv=False)
         try:
-            # The stage selects the .env file, so it must be determined without reading any .env file.
-            stage = Variables(self._service, self._inputs, reads_dotenv=False)._stage()
+            stage = early.stage()
         except Unresolved:
             stage = DEFAULT_STAGE
-        return self._files.dotenv(".env") | self._files.dotenv(f".env.{stage}")
+        orders = dotenv_orders(self._version, early.at(self._service, "useDotenv"), stage, self._files.exists)
+        # Later versions resolve variables before they load plugins.
+        if self._version in (None, 1, 2) and "serverless-dotenv-plugin" in strings_in(self._service["plugins"].value):
+            orders = [[f".env.{stage}", ".env"]]
+            self._inputs.warn(f"serverless-dotenv-plugin is not run; .env.{stage} and .env are read instead")
+        dotenvs = [list(map(self._files.dotenv, files)) for files in orders]
+        for name in sorted(early._unset & {name for file in dotenvs[0] for name in file}):
+            reason = f"{name} is taken from a .env file, but Serverless selects the stage before it reads those"
+            self._inputs.warn(f"{self._service.file}: {reason}; {parameter_hint(name)}")
+        return dotenvs
+
+
+def _major_version(allowed: str) -> int | None:
+    """Return the newest major version that a range such as `^3.38` allows, or None if it may be either 3 or 4."""
+    if below := re.search(r"<\s*([234])(?:\.0)*$", allowed):
+        return int(below[1]) - 1
+    majors = {int(one) for one in re.findall(r"(?<![\d.])\d\b", allowed)} | ({4} if ">" in allowed else set())
+    return max(majors) if len({major >= 4 for major in majors}) == 1 else None
+
+
+def _respelled(node: Node) -> Node:
+    """Spell an unquoted number or date as JavaScript does: `1.10` becomes `1.1`, and `007` becomes `7`."""
+    if re.fullmatch(r"\d{4}-\d\d-\d\d", text := node.text()):
+        return node.holding(f"{text}T00:00:00.000Z")
+    if not (match := _NUMBER.fullmatch(text)):
+        return node
+    number = int(text, 0) if match[1] else float(text)
+    if number and not 1e-4 <= abs(number) < 2**53:
+        raise unresolved(node, f"Serverless reads {text} as a number, and may change its digits", "put it in quotes")
+    return node.holding(str(number or 0).removesuffix(".0"))
 
 
 def _fields(parts: re.Match[str]) -> list[str]:

@@ -292,3 +292,26 @@ def test_a_bad_vector_is_refused_at_its_line(tmp_path: Path, vector: str, reason
     refusal = refusal_of(tmp_path, {"t.yaml": VECTORS, "notes.json": items})
     assert refusal.startswith("notes.json:3")
     assert reason in refusal
+
+
+def test_a_jest_configuration_gives_its_tables_and_their_data(tmp_path):
+    table = {
+        "TableName": "people",
+        "KeySchema": [{"AttributeName": "id", "KeyType": "HASH", "KeyTyp": "RANGE"}],
+        "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}],
+        "BillingMode": "PAY_PER_REQUEST",
+        "data": [{"id": "é", "count": 3}],
+    }
+    text = json.dumps({"tables": [table], "basePort": 8000})
+    assert items_of(tables_of(tmp_path, {"config.json": text})["people"]) == [json.loads(ITEM)]
+    (warning,) = read_seed([tmp_path]).warnings
+    assert "tables[0].KeySchema[0].KeyTyp: ignored" in warning
+    assert "jest-dynalite as JSON" in refusal_of(tmp_path, {"config.yaml": text})
+    with pytest.raises(CommandError) as caught:
+        tables_of(tmp_path, {"jest-dynalite-config.js": f"module.exports = {text}"})
+    assert "trizone-test" in caught.value.hint
+
+
+@pytest.mark.parametrize("name", ["PROD.TFVARS", "prod.TFVARS.json", "main.tf.JSON", "prod.tfvars.gz"])
+def test_a_misnamed_terraform_file_is_not_read_as_items(tmp_path, name):
+    assert "the name of a Terraform file must end in" in refusal_of(tmp_path, {"t.json": STOCK, name: ITEM})

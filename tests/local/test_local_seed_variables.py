@@ -195,9 +195,9 @@ def test_variables_cannot_multiply_without_end(tmp_path):
 
 def test_the_environment_overrides_dotenv_files(tmp_path):
     files = service("${env:A}-${env:B}-${env:C}") | {".env": "A=a # first\nB=b\nC=c\n", ".env.dev": 'export B="dev"'}
-    assert "${env:A} has no value" in refusal_of(write(tmp_path, files))
-    files["serverless.yml"] += "useDotenv: true\n"
     assert names_in(write(tmp_path, files), C="own") == ["a-dev-own"]
+    files["serverless.yml"] += "frameworkVersion: '3'\n"
+    assert "${env:A} has no value" in refusal_of(write(tmp_path, files))
 
 
 PROJECT = {

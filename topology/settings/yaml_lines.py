@@ -86,6 +86,12 @@ def render_path(path: Path) -> str:
     return text
 
 
+class Unquoted(str):
+    """A template's scalar that starts like a number and has no quotes, so other tools may change its spelling."""
+
+    __slots__ = ()
+
+
 def parse(
     source: str | bytes,
     *,
@@ -247,6 +253,8 @@ class _Reader:
         if self._tag_key:
             if node.tag.endswith(":bool") and node.value.lower() in ("true", "false"):
                 return str(node.value.lower())
+            if getattr(node, "style", None) is None and re.match(r"[-+.]*[0-9]", node.value):
+                return Unquoted(node.value)
         elif not node.tag.startswith("tag:yaml.org,2002:"):
             self._document.problems.append(Problem(line, path, "a value that starts with ! must be in quotes"))
         elif getattr(node, "style", None) is None and node.value.startswith(("//", "/*")):

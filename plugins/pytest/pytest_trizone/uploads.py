@@ -23,6 +23,9 @@ _SEED_FILE: Final = re.compile(
 _REFERENCED_FILE: Final = re.compile(r".*\.(json|ya?ml|tf|tfvars|[cm]?js|ts)")
 _SERVICE: Final = re.compile(r"""^\ufeff?service\s*:|"service"\s*:""", re.MULTILINE)
 _FILE: Final = re.compile(r"\bfile\(([^()\n]{1,1000})\)")
+# The lists of item files in the settings of serverless-dynamodb.
+_SOURCES: Final = re.compile(r'\b(?:raw)?sources"?:\s*(\[[^[\]]*\]|(?:- .*\.json.*\s*)+)')
+_JSON_NAME: Final = re.compile(r"(?:\$\{[^{}]*\}|[\w./@-]){1,1000}\.json")
 _LOCAL_MODULE: Final = re.compile(r'\bsource\s*=\s*"(\.\.?/[^"]*)"')
 _INNERMOST_VARIABLE: Final = re.compile(r"\$\{[^{}]*\}")
 _MODULE_FILES: Final = ("${}.tf", "${}.tf.json", "terraform.tfvars${}", "${}.auto.tfvars${}")
@@ -79,6 +82,7 @@ def _references(file: Path, service: Path | None) -> Iterator[tuple[Path, Path |
         names += [*_MODULE_FILES, *(f"{source}/${{}}.tf" for source in _LOCAL_MODULE.findall(text))]
     elif service or _SERVICE.search(text):
         service = service or file.parent
+        names += _JSON_NAME.findall(" ".join(_SOURCES.findall(text)))
     else:
         return
     for name in names:
