@@ -19,7 +19,7 @@ from access.patterns import Lookup, Patterns, Syntax
 
 _Test = Callable[[str, Lookup], bool]
 
-_NUMBER: Final = re.compile(r"[+-]?([0-9]+(\.[0-9]*)?|\.[0-9]+)([eE][+-]?[0-9]{1,4})?")
+_NUMBER: Final = re.compile(r"[+-]?([0-9]+(\.[0-9]*)?|\.[0-9]+)([eE][+-]?0*[0-9]{1,9})?")
 _SYNTAXES: Final[dict[str, Syntax]] = {
     "StringEquals": "exact",
     "StringEqualsIgnoreCase": "ignore_case",

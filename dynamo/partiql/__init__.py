@@ -11,6 +11,9 @@ from typing import Any
 
 from dynamo.errors import DynamoError, validation
 from dynamo.expressions import check_expressions
+from dynamo.expressions.nodes import And, Or
+from dynamo.numbers import normalize
+from dynamo.partiql.branches import equal_values_of
 from dynamo.partiql.compiler import StatementCompiler, unprefixed
 from dynamo.partiql.error_texts import PARAMETER_COUNT, TOO_DEEP, malformed
 from dynamo.partiql.parser import StatementParser
@@ -42,6 +45,7 @@ __all__ = [
     "plan_write",
     "select_columns",
     "unprefixed",
+    "written_number",
 ]
 
 # A statement has at most 8,192 characters and compiles to about ten times that. Applications use tens of statements.
@@ -76,12 +80,31 @@ def bind(statement: Statement, parameters: list[Any]) -> Item:
     if parameters:
         values = dict(values)
         for index, parameter in enumerate(parameters):
-            values[parameter_placeholder(index)] = canonical_value(parameter)
+            # Copy the value, because `written_number` needs the original each time the statement is authorized.
+            copied = parameter.copy() if type(parameter) is dict else parameter
+            values[parameter_placeholder(index)] = canonical_value(copied)
     try:
         _check(statement, values)
     except DynamoError as error:
         raise unprefixed(error) from error
     return values
+
+
+def written_number(statement: Statement, parameters: list[Any], attribute: str, number: str) -> str:
+    """Return the spelling with which a valid statement gives the canonical `number` to a key attribute."""
+    given = {parameter_placeholder(index): parameter.get("N") for index, parameter in enumerate(parameters)}
+    if isinstance(statement, Insert):
+        inserted = dict(statement.attributes)[attribute]
+        return str(given[inserted]) if isinstance(inserted, str) else statement.written[attribute]
+    assert statement.where is not None, "the key comes from the WHERE clause"
+    given |= {name: text for name, text in statement.where.written.items() if "N" in statement.literals[name]}
+    nodes = [statement.where.node]
+    for node in nodes:
+        nodes += node.parts if isinstance(node, And | Or) else ()
+        for value in equal_values_of(node, attribute):
+            if (text := given.get(value.placeholder)) and normalize(text) == number:
+                return str(text)
+    return number
 
 
 def _check(statement: Statement, values: Item) -> None:

@@ -129,7 +129,12 @@ class StatementCompiler:
             else:
                 attributes.append((name, literal_value(member, self._text)))
         return Insert(
-            text=self._text, table=table, parameters=self._parameters, literals={}, attributes=tuple(attributes)
+            text=self._text,
+            table=table,
+            parameters=self._parameters,
+            literals={},
+            attributes=tuple(attributes),
+            written={name: member.text for name, member in struct_items(value) if isinstance(member, tree.Literal)},
         )
 
     def _update(self, statement: tree.UpdateTree, table: str) -> UpdateStatement:
@@ -183,7 +188,7 @@ class StatementCompiler:
         renderer = Renderer()
         text = renderer.condition(node)
         condition = _with_unprefixed_errors(lambda: parse_condition(text))
-        return Filter(node, condition, renderer.names, renderer.placeholders)
+        return Filter(node, condition, renderer.names, renderer.placeholders, self._conditions.written)
 
 
 def path_elements(path: tree.Path) -> tuple[native.PathElement, ...]:

@@ -45,6 +45,8 @@ class ConditionCompiler:
     def __init__(self, text: str) -> None:
         self.text = text
         self.literals: Item = {}
+        # The source text of each scalar literal, by placeholder.
+        self.written: dict[str, str] = {}
         self._doublings = 0
 
     def where(self, expression: tree.Expression) -> ConditionNode:
@@ -69,7 +71,10 @@ class ConditionCompiler:
                 raise validation(f"Unsupported operator in Condition Expression. Operator: {operator}")
         if not is_literal(expression):
             raise located("Unexpected path component", self.text, expression.start, expression.length)
-        return self.value(literal_value(expression, self.text))
+        value = self.value(literal_value(expression, self.text))
+        if isinstance(expression, tree.Literal):
+            self.written[value.placeholder] = expression.text
+        return value
 
     def call(self, call: tree.Call) -> Call:
         """Compile a call to a function that native expressions support. Raises ValidationException."""

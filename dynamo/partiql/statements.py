@@ -25,6 +25,8 @@ class Filter:
     condition: Condition
     names: dict[str, str]
     placeholders: tuple[str, ...]
+    # The source text of each scalar literal, by placeholder.
+    written: dict[str, str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +85,8 @@ class Insert(Statement):
     """An INSERT statement. Each attribute's value is either a literal or the placeholder of a parameter."""
 
     attributes: tuple[tuple[str, AttributeValue | str], ...]
+    # The source text of each scalar literal, by attribute name.
+    written: dict[str, str]
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,6 +19,7 @@ from dynamo.partiql import (
     bind,
     decode_token,
     parse_statement,
+    written_number,
 )
 from dynamo.partiql import plan_action as plan_write
 from dynamo.partiql.error_texts import INVALID_NEXT_TOKEN
@@ -179,7 +180,14 @@ def _statement_keys(table: TableInfo | None, statement: Statement, request: Json
         assert isinstance(statement, Insert | UpdateStatement | Delete | Exists), "there are five kinds of statements"
         write = plan_write(statement, bind(statement, request.get("Parameters", [])), table.key_schema)
         items = _addressed_items(write.operation, write.request)
-    return keys | item_keys.partition_keys(table, index_name, items)
+    leading = item_keys.partition_keys(table, index_name, items)
+    partition = table.key_schema.partition if index is None else index.partition[0]
+    if leading and partition.type == "N":
+        # DynamoDB does not normalize a statement's number, so `pk = 10.0` matches "10.0" and not "10".
+        (number,) = leading["dynamodb:leadingkeys"]
+        written = written_number(statement, request.get("Parameters", []), partition.name, number)
+        leading = dict.fromkeys(leading, (written,))
+    return keys | leading
 
 
 def _first_read(table: TableInfo, select: Select, request: Json) -> Read:

@@ -186,3 +186,44 @@ def test_the_attributes_of_a_statement_include_the_keys(bench: Any, statement: s
 
     assert not is_denied_with(attributes)
     assert all(is_denied_with([name for name in attributes if name != missing]) for missing in attributes)
+
+
+@pytest.mark.parametrize("is_parameter", [False, True], ids=["literal", "parameter"])
+@pytest.mark.parametrize(
+    "text",
+    [
+        "SELECT * FROM numbered WHERE pk = ?",
+        "SELECT * FROM numbered WHERE score = 10 AND (? = pk OR pk = 11)",
+        "SELECT * FROM numbered.by_score WHERE pk = 10 AND score IN [?]",
+        "INSERT INTO numbered VALUE {'score': 10, 'pk': ?}",
+        "UPDATE numbered SET score = 10 WHERE pk = ?",
+        "DELETE FROM numbered WHERE pk = ? AND (pk = 10 OR score = 10)",
+    ],
+)
+def test_leading_keys_has_a_number_as_it_was_written(bench: Any, text: str, is_parameter: bool) -> None:
+    bench.add_table("numbered", "pk N", bench.index("by_score", pb.INDEX_GLOBAL, "score N"))
+    request = {"Statement": text, "Parameters": [{"N": "10.0"}]}
+    if not is_parameter:
+        request = {"Statement": text.replace("?", "10.0")}
+    for allowed, expected in (("10.0", False), ("10", True)):
+        caller = user(allow(ForAnyValue_StringEquals={"dynamodb:LeadingKeys": [allowed, "11"]}))
+        assert bool(authorize(bench, caller, "ExecuteStatement", request)) is expected
+        assert bool(authorize(bench, caller, "ExecuteTransaction", {"TransactStatements": [request]})) is expected
+
+
+def test_a_number_keeps_its_spelling_in_later_reads_and_in_batches(bench: Any) -> None:
+    bench.add_table("numbered", "pk N")
+    caller = user(allow(ForAnyValue_StringEquals={"dynamodb:LeadingKeys": ["9", "10.0"]}))
+    request = {"Statement": "SELECT * FROM numbered WHERE pk IN [9, ?]", "Parameters": [{"N": "10.0"}]}
+    assert pages(bench, caller, request) == [""]
+    single = request | {"Statement": "SELECT * FROM numbered WHERE pk = ?"}
+    assert not is_denied(bench, caller, "BatchExecuteStatement", {"Statements": [single]})
+    assert is_denied(bench, caller, "GetItem", {"TableName": "numbered", "Key": {"pk": {"N": "10.0"}}})
+
+
+@pytest.mark.parametrize("written", ["10", "10.0", "1e1", "+010.", ".1E+2", "1e00001"])
+def test_a_numeric_deny_covers_every_spelling_of_a_leading_key(bench: Any, written: str) -> None:
+    bench.add_table("numbered", "pk N")
+    caller = user(allow(), deny(ForAnyValue_NumericEquals={"dynamodb:LeadingKeys": "10"}))
+    request = {"Statement": "SELECT * FROM numbered WHERE pk IN [9, ?]", "Parameters": [{"N": written}]}
+    assert pages(bench, caller, request) == ["", "AccessDeniedException"]
