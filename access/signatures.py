@@ -70,6 +70,12 @@ def time_ms(text: str) -> int | None:
         return None
 
 
+def second_signature_error(target: bytes) -> DynamoError | None:
+    """Return the error for a request with an Authorization header if the query string of `target` is signed too."""
+    query = target.partition(b"?")[2]
+    return _invalid("") if query and "X-Amz-Algorithm" in dict(query_pairs(query.decode("latin-1"))) else None
+
+
 def read_signature(
     method: bytes, target: bytes, raw_headers: Sequence[tuple[bytes, bytes]], *, service: str, now_ms: int
 ) -> Signature:
@@ -79,8 +85,8 @@ def read_signature(
     query = query_pairs(query_string)
     presigned = {name[6:]: unquote(value, "latin-1") for name, value in query if name.startswith("X-Amz-")}
     if "authorization" in headers:
-        if "Algorithm" in presigned:
-            raise _invalid("Found both 'X-Amz-Algorithm' as a query-string param and 'Authorization' as HTTP header.")
+        if error := second_signature_error(target):
+            raise error
         parts = _from_header(headers)
     elif presigned.keys() & set(_QUERY_PARAMETERS):
         parts = _from_query(presigned)

@@ -11,6 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from access.callers import Caller
+from access.signatures import second_signature_error
 from router import limits
 from router.http import headers, http2, refusals, responses
 from router.http.authentication import Authenticator, is_public
@@ -256,6 +257,8 @@ class HttpConnection(asyncio.Protocol):
             return
         if method != b"POST":
             self._serve_public(exchange, method, path, head)
+        elif path != b"/" and headers.AUTHORIZATION in head and (error := second_signature_error(path)):
+            exchange.respond(400, responses.error_body(error))
         elif path == b"/" or (path.startswith(b"/?") and b"X-Amz-Signature=" in path):
             server.handle_operation(exchange)
         else:

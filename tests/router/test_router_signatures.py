@@ -8,7 +8,7 @@ import re
 
 import pytest
 from botocore.auth import SigV4Auth
-from http_peer import post
+from http_peer import Peer, post
 from signed_peer import ACCESS, ALICE, BOB, BODY, GET_ITEM, ClockFromNow, SignedPeer, signed
 
 from access.signatures import read_signature
@@ -60,6 +60,15 @@ def test_signer_and_verifier_normalize_a_path_as_botocore_does(path: str) -> Non
     signature = read_signature(b"GET", path.encode(), raw_headers, service="s", now_ms=0)
     assert signature.canonical_head.split("\n")[1] == expected
     signature.check(ALICE.secret, body_hash(b""))
+
+
+@pytest.mark.parametrize("query", ["X-Amz-Algorithm", "a=b&X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Signature=0"])
+def test_a_signature_in_both_header_and_query_is_refused_with_and_without_an_access_file(peer, query: str) -> None:
+    request, unchecked = signed(path=f"/?{query}"), Peer()
+    unchecked.send(request)
+    ((status, _, body),) = unchecked.answers()
+    expected = 400, b'{"__type":"com.amazon.coral.service#InvalidSignatureException"}'
+    assert (status, body) == peer.ask(request) == expected
 
 
 def test_the_listener_and_no_header_names_the_private_link(tmp_path) -> None:
