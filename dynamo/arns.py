@@ -11,6 +11,7 @@ from typing import Final
 
 DEFAULT_ACCOUNT: Final = "000000000000"
 ACCOUNT_PATTERN: Final = re.compile(r"[0-9]{12}")
+TABLE_ARN_PATTERN: Final = re.compile(r"arn:[^:]*:dynamodb:(?P<region>[^:]*):[^:]*:table/(?P<name>[^/]+)")
 
 _DYNAMO_ARN = re.compile(r"arn:[^:]*:dynamodb:([^:]*):([^:]*):(.+)")
 _account = DEFAULT_ACCOUNT

@@ -42,7 +42,7 @@ class Histogram:
 class RequestNotes:
     """Details that operations record about a request for the request log."""
 
-    __slots__ = ("items_read", "stored", "units")
+    __slots__ = ("hint", "items_read", "stored", "units")
 
     def __init__(self) -> None:
         # The capacity that was charged, for the table and its indexes together.
@@ -51,6 +51,8 @@ class RequestNotes:
         self.items_read = 0
         # The JSON of the first item that has failed a condition, or b"" if that item does not exist.
         self.stored: bytes | None = None
+        # Where the first table is that the request looked for in the wrong region.
+        self.hint = ""
 
 
 class Subject:

@@ -6,11 +6,11 @@ never resolves to a local table.
 
 from __future__ import annotations
 
-from dynamo.arns import account_of, canonical_arn, own_account, root_arn
+from dynamo.arns import TABLE_ARN_PATTERN, account_of, canonical_arn, own_account, root_arn
 from dynamo.errors import DynamoError, kms_error, resource_not_found, validation
 from router.operations.call import Call, NeedsCatalog, Services, operation_of
 from topology.catalog.tables import SYSTEM_REGION as SYSTEM_REGION
-from topology.catalog.tables import TableInfo
+from topology.catalog.tables import TableInfo, TablesByName
 from wire import catalog_pb2 as pb
 from wire.levels import needs_finished_upgrade
 
@@ -27,11 +27,9 @@ def split_table_name(given: str, region: str) -> tuple[str, str]:
     """
     if not given.startswith("arn:"):
         return region, given
-    parts = given.split(":", 5)
-    if len(parts) == 6 and parts[2] == "dynamodb" and parts[5].startswith("table/"):
-        name = parts[5].removeprefix("table/")
-        if name and "/" not in name and (parts[3] != SYSTEM_REGION or region == SYSTEM_REGION):
-            return parts[3] or region, name
+    arn = TABLE_ARN_PATTERN.fullmatch(given)
+    if arn and (arn["region"] != SYSTEM_REGION or region == SYSTEM_REGION):
+        return arn["region"] or region, arn["name"]
     raise validation(f"Invalid TableArn: {given}")
 
 
@@ -66,13 +64,23 @@ def find_active(services: Services, call: Call, given: str) -> TableInfo | None:
     tables = services.copy.tables
     table = tables.active.get((call.region, given))
     if table is None:
-        table = tables.by_name.get(locate_table(call, given))
+        table = _find(tables, call, *locate_table(call, given))
         if table is None or not table.is_active:
             return None
         check_access(call, table)
     subject = call.subject
     if table.table_id not in subject.table_ids:
         subject.table_ids += (table.table_id,)
+    return table
+
+
+def _find(tables: TablesByName, call: Call, region: str, name: str) -> TableInfo | None:
+    """Look up a table. If only other regions have a table of this name, note them for the request log."""
+    table = tables.find(region, name)
+    if table is None and call.catalog_confirmed and (notes := call.subject.notes) is not None and not notes.hint:
+        others = sorted(place[0] for place in tables.by_name if place[1] == name and place[0] != SYSTEM_REGION)
+        if others:
+            notes.hint = f"table {name} is in {' and '.join(others)}, not in {region}"
     return table
 
 
@@ -125,7 +133,7 @@ def find_any(services: Services, call: Call, given: str, not_found: DynamoError 
     AccessDeniedException for another account's ARN.
     """
     region, name = locate_table(call, given)
-    table = services.copy.tables.find(region, name)
+    table = _find(services.copy.tables, call, region, name)
     if table is None:
         error = not_found or resource_not_found(f"Requested resource not found: Table: {name} not found")
         raise denied(call, error)

@@ -72,6 +72,7 @@ def entry_of(record: Record, number: int, router: str) -> Json:
         "last_key": response.get("LastEvaluatedKey") or _token(response),
         "outcome": record.outcome,
         "reasons": [reason["Code"] for reason in as_list(decoded)],
+        "hint": printable(notes.hint),
         "items_read": max(notes.items_read, returned),
         "items_returned": returned,
         "unprocessed": _keys(operation, unprocessed, tables),
@@ -95,6 +96,8 @@ def entry_of(record: Record, number: int, router: str) -> Json:
 
 def has_known_tables(record: Record) -> bool:
     """Whether the request used tables, and all tables that it names are in `record.tables`."""
+    if record.notes.hint:
+        return False
     known = {(table.region, table.name) for table in record.tables}
     parts = [] if record.body is None else parts_of(record.operation, as_object(_decoded(record.body)))
     return bool(known) and all((part.region or record.region, part.table) in known for part in parts)
@@ -199,6 +202,7 @@ def _text(entry: Json) -> str:
     counts = entry["outcome"] == "ok" and (entry["consistent"] is not None or entry["items_read"])
     optional = (
         (entry["reasons"], f"({', '.join(entry['reasons'])})"),
+        (entry["hint"], f"({entry['hint']})"),
         (entry["fault"], f"[{entry['fault']}]"),
         (counts, f"{entry['items_returned']}/{entry['items_read']} items"),
         (entry["last_key"], "(more pages)"),

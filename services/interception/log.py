@@ -64,7 +64,7 @@ class Record(NamedTuple):
 
     @property
     def size(self) -> int:
-        size = _OVERHEAD_BYTES + len(self.calling_line) + len(self.notes.stored or b"")
+        size = _OVERHEAD_BYTES + len(self.calling_line) + len(self.notes.hint) + len(self.notes.stored or b"")
         size += len(self.body or b"") + len(self.response or b"")
         # Count the tables too, because a record can hold the last reference to their settings.
         return size + sum([len(table.settings_json) for table in self.tables])

@@ -5,12 +5,12 @@ Requests arrive here before they are validated, so members of the wrong type are
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Final
 
+from dynamo.arns import TABLE_ARN_PATTERN
 from dynamo.errors import DynamoError
 from dynamo.partiql import Select, Statement, parse_statement
 from runtime.json_type import Json
@@ -20,7 +20,6 @@ TEXT_CHARACTERS_MAX: Final = 8192
 _PARTS_MAX: Final = 100
 _STATEMENT_LISTS: Final = {"BatchExecuteStatement": "Statements", "ExecuteTransaction": "TransactStatements"}
 _TABLE_MEMBERS: Final = ("TableName", "TableArn", "ResourceArn", "StreamArn", "ShardIterator")
-_TABLE_ARN: Final = re.compile(r"arn:[^:]*:dynamodb:([^:]*):[^:]*:table/([^/]+)")
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,8 +81,8 @@ def _unwrapped(entries: object) -> list[Json]:
 
 
 def _part(table: object, members: Json, statement: Statement | None = None) -> Part:
-    if arn := _TABLE_ARN.match(as_text(table)):
-        return Part(arn[2], arn[1], members, statement)
+    if arn := TABLE_ARN_PATTERN.match(as_text(table)):
+        return Part(arn["name"], arn["region"], members, statement)
     return Part(as_text(table), "", members, statement)
 
 

@@ -165,6 +165,8 @@ def rate_songs(cluster: LocalCluster) -> None:
         client.put_item(TableName="Music", Item=key, ConditionExpression="attribute_not_exists(artist)")
     with pytest.raises(ClientError):
         client.get_item(TableName="Music", Key={"artist": artist, "plays": {"N": "three"}})
+    with pytest.raises(ClientError):
+        cluster.dynamodb(region="local").scan(TableName="Music")
 
 
 def do_as_asked(cluster: LocalCluster, line: str) -> bool:

@@ -337,3 +337,45 @@ def test_a_dropped_connection_is_one_entry(store_bench: Any) -> None:
     peer.send(post(b"{}"))
     assert [record.outcome for record in log.page().records] == ["connection closed"]
     assert (peer.transport.aborted, peer.answers(), peer.server.counts.in_flight) == (True, [], 0)
+
+
+SELECT = statement("SELECT * FROM things WHERE pk = 'a'")
+LARGE_PUTS = [{"PutRequest": {"Item": {"pk": {"S": pk}, "v": {"S": "x" * 400_000}}}} for pk in "abc"]
+
+
+@pytest.mark.parametrize(
+    ("operation", "members"),
+    [
+        ("GetItem", GET),
+        ("Scan", {"TableName": "arn:aws:dynamodb:local:000000000000:table/things"}),
+        ("BatchGetItem", {"RequestItems": {"things": {"Keys": [KEY]}}}),
+        ("BatchWriteItem", {"RequestItems": {"things": LARGE_PUTS}}),
+        ("TransactGetItems", {"TransactItems": [{"Get": GET}]}),
+        ("TransactWriteItems", {"TransactItems": [{"Delete": GET}]}),
+        ("ExecuteStatement", SELECT),
+        ("BatchExecuteStatement", {"Statements": [SELECT, SELECT]}),
+        ("ExecuteTransaction", {"TransactStatements": [SELECT]}),
+        ("DescribeTable", GET),
+        ("UpdateTable", GET | {"DeletionProtectionEnabled": True}),
+        ("DeleteTable", GET),
+        ("DescribeTimeToLive", GET),
+    ],
+)
+def test_an_entry_names_the_region_of_a_table_that_was_not_found(logged: Logged, operation: str, members: Json) -> None:
+    entry = logged.send(operation, members, region="local", catalog_confirmed=True)
+    assert f"(table things is in {REGION}, not in local)" in entry["text"]
+
+
+def test_an_entry_has_no_hint_unless_the_table_is_in_another_region(logged: Logged) -> None:
+    for name in ("things", "absent"):
+        assert logged.send("GetItem", GET | {"TableName": name}, catalog_confirmed=True)["hint"] == ""
+
+
+def test_the_region_of_a_missing_table_is_hidden_from_the_client_and_other_users(logged: Logged) -> None:
+    tables = {"things": LARGE_PUTS, "arn:aws:dynamodb:local:000000000000:table/others": LARGE_PUTS[:1]}
+    call = RecordedCall("BatchWriteItem", {"RequestItems": tables})
+    call.catalog_confirmed = True
+    logged.log.dispatch(call.target, call)
+    assert call.error == ("ResourceNotFoundException", "Requested resource not found")
+    assert logged.read(UNRESTRICTED)["requests"][0]["hint"] == f"table others is in {REGION}, not in local"
+    assert logged.seen_by(user(allow())) == []

@@ -35,6 +35,7 @@ class Request:
     last_key: Json | str | None = None
     outcome: str = "ok"
     reasons: Sequence[str] = ()
+    hint: str = ""
     items_read: int = 0
     items_returned: int = 0
     unprocessed: Sequence[Json] = ()

@@ -36,7 +36,7 @@ function requestRow(entry) {
     cell(entry.attempt > 1 ? `${entry.operation} (attempt ${entry.attempt})` : entry.operation),
     longCell([entry.tables.join(", "), entry.index].filter(Boolean).join(" / ")),
     longCell(subject),
-    h("td", { class: entry.outcome !== "ok" && "bad" }, entry.outcome),
+    h("td", { class: entry.outcome !== "ok" && "bad" }, entry.outcome, entry.hint && h("div", {}, entry.hint)),
     h("td", { class: "warn-text" }, entry.fault),
     figure(count(entry.capacity_units)),
     figure(milliseconds(entry.duration_ms)),

@@ -28,6 +28,8 @@ async function watchRequests() {
   assert.deepEqual(stored.stars, { N: "10" });
   await shot("console_request_details");
   await press("Close");
+  await filter.fill("not in local");
+  await list.getByText("table Music is in us-east-1, not in local").waitFor();
   say("watched requests");
 }
 
