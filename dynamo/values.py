@@ -51,7 +51,7 @@ def decode_item(encoded: bytes) -> Item:
 def canonical_item(raw: object, *, are_operands: bool = False) -> Item:
     """Validate a parsed JSON map of attribute values, canonicalise it in place, and return it.
 
-    Set `are_operands` for ExpressionAttributeValues. Raises SerializationException for a wrong JSON type anywhere in
+    `are_operands` allows one more level of nesting. Raises SerializationException for a wrong JSON type anywhere in
     the map, or else ValidationException. `raw` must not be used after an error.
     """
     level = _OPERAND_LEVEL if are_operands else _ATTRIBUTE_LEVEL

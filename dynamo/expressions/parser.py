@@ -63,12 +63,8 @@ class Parser:
         self.parameter = parameter
         if not text.strip(_WHITE_SPACE):
             raise invalid_expression(parameter, "The expression can not be empty;")
-        size_bytes = len(text.encode("utf-8", "surrogatepass"))
-        if size_bytes > EXPRESSION_BYTES_MAX:
-            raise invalid_expression(
-                parameter,
-                f"Expression size has exceeded the maximum allowed size; expression size: {size_bytes}",
-            )
+        if len(text.encode("utf-8", "surrogatepass")) > EXPRESSION_BYTES_MAX:
+            raise invalid_expression(parameter, "Expression size has exceeded the maximum allowed size;")
         self._text = text
         self._tokens = tokenize(text)
         self._at = 0

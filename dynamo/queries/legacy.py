@@ -19,6 +19,7 @@ from dynamo.expressions.translations import write_condition, write_lines
 from dynamo.limits import LEGACY_ATTRIBUTES_MAX, LEGACY_LISTED_VALUES_MAX
 from dynamo.queries.key_conditions import AttributeCondition, KeyConditions
 from dynamo.values import AttributeValue, Item, canonical_value, check_name, compare_values
+from dynamo.wording import BadCombination
 
 # The minimum and maximum number of arguments of each comparison operator.
 _ONE: Final = (1, 1)
@@ -199,7 +200,7 @@ def _condition(
     checked: Mapping[str, tuple[str, list[AttributeValue]]], conditional_operator: str | None
 ) -> Translated | None:
     if conditional_operator is not None and len(checked) < 2:
-        raise validation(
+        raise BadCombination(
             "ConditionalOperator can only be used when Filter or Expected has two or more elements"
             if checked
             else "ConditionalOperator cannot be used without Filter or Expected"

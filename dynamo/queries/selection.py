@@ -13,6 +13,7 @@ from typing import Any
 from dynamo.errors import invalid_parameter, validation
 from dynamo.expressions.compiled import Projection
 from dynamo.queries.layout import KeyLayout
+from dynamo.wording import ONE_ERROR
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,14 +28,14 @@ class Selection:
     fetch: bool
 
 
-def check_select(request: Mapping[str, Any], *, is_query: bool) -> None:
+def check_select(request: Mapping[str, Any]) -> None:
     """Raise ValidationException if Select conflicts with AttributesToGet, ProjectionExpression or IndexName.
 
-    In DynamoDB's recorded responses, the message says "Querying" even for a Scan, and only Query adds the error count.
+    In DynamoDB's recorded responses, the message says "Querying" even for a Scan.
     """
     message = _select_error_message(request) if "Select" in request else ""
     if message:
-        raise validation(f"1 validation error detected: {message}" if is_query else message)
+        raise validation(ONE_ERROR + message)
 
 
 def _select_error_message(request: Mapping[str, Any]) -> str:

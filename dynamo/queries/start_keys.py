@@ -22,7 +22,7 @@ from dynamo.queries.layout import KeyLayout
 from dynamo.queries.ranges import KeyRange, range_of, require_key_value, segment_range, start_after
 from dynamo.queries.selection import check_all_attributes
 from dynamo.values import AttributeValue, Item, canonical_item, compare_values
-from dynamo.wording import TwoWordings, newer_text
+from dynamo.wording import BadCombination, newer_text
 
 _INVALID: Final = "The provided starting key is invalid"
 _OUTSIDE: Final = "The provided starting key is outside query boundaries based on provided conditions"
@@ -40,17 +40,6 @@ _ORDER_TESTS: Final[Mapping[str, Callable[[int], bool]]] = {
     ">=": lambda order: order >= 0,
 }
 
-# DynamoDB detects these errors while it deserialises the key, so their messages lack the "starting key" prefix.
-_UNPREFIXED: Final = (
-    "One or more parameter values were invalid: An number set",
-    "One or more parameter values were invalid: Input collection",
-    "Input collection",
-    "The parameter cannot be converted",
-    "Number overflow",
-    "Number underflow",
-    "Attempting to store more than",
-)
-
 
 def canonical_start_key(raw: object) -> Item:
     """Validate a request's ExclusiveStartKey and canonicalise it in place. This does not need the table.
@@ -60,9 +49,9 @@ def canonical_start_key(raw: object) -> Item:
     try:
         return canonical_item(raw)
     except DynamoError as error:
-        if error.code != "ValidationException" or error.message.startswith(_UNPREFIXED):
+        if error.code != "ValidationException":
             raise
-        raise TwoWordings(f"{_INVALID}: {error.message}", newer_text(error)) from error
+        raise validation(newer_text(error) or f"{_INVALID}: {error.message}") from error
 
 
 def query_range(
@@ -110,10 +99,7 @@ def scan_range(
     entry_key = entry_key_of(layout, start_key)
     ring_hash = partition_hash(entry_key)
     if ring_hash < scanned.start or (scanned.end and ring_hash >= scanned.end):
-        raise _invalid(
-            "Invalid ExclusiveStartKey. Please use ExclusiveStartKey with correct Segment. "
-            f"TotalSegments: {total_segments} Segment: {segment}"
-        )
+        raise validation(_INVALID)
     return start_after(scanned, entry_key, backward=False)
 
 
@@ -121,7 +107,7 @@ def _check_names_and_types(layout: KeyLayout, start_key: Item) -> None:
     """Check the attributes of a Scan's start key. For a table, `entry_key_of` checks their types later."""
     if layout.index is None:
         if len(start_key) != len(layout.key_names):
-            raise _invalid("The provided key element does not match the schema")
+            raise validation(_INVALID)
     elif start_key.keys() != set(layout.key_names) or any(
         attribute.type not in start_key[attribute.name]
         for attribute in (*layout.attributes, *layout.table_key.attributes)
@@ -134,17 +120,17 @@ def check_segments(segment: int | None, total_segments: int | None) -> None:
     if segment is None and total_segments is None:
         return
     if total_segments is None:
-        raise validation(
+        raise BadCombination(
             "The TotalSegments parameter is required but was not present in the request when Segment parameter is "
             "present"
         )
     if segment is None:
-        raise validation(
+        raise BadCombination(
             "The Segment parameter is required but was not present in the request when parameter TotalSegments is "
             "present"
         )
     if segment >= total_segments:
-        raise validation(
+        raise BadCombination(
             "The Segment parameter is zero-based and must be less than parameter TotalSegments: "
             f"Segment: {segment} is not less than TotalSegments: {total_segments}"
         )
@@ -164,7 +150,7 @@ def entry_key_of(layout: KeyLayout, start_key: Item) -> bytes:
             for attribute in attributes:
                 require_key_value(attribute, start_key[attribute.name], partition=partition)
     except DynamoError as error:
-        raise _invalid(error.message) from error
+        raise validation(_INVALID) from error
     entry_key = layout.index.entry_key(start_key, item_key)
     assert entry_key is not None, "every index attribute is there and fit to be a key"
     return entry_key
@@ -218,7 +204,3 @@ def _matches(value: AttributeValue, sort: SortCondition) -> bool:
         to_last = compare_values(value, sort.values[1])
         return order >= 0 and to_last is not None and to_last <= 0
     return _ORDER_TESTS[sort.operator](order)
-
-
-def _invalid(detail: str) -> DynamoError:
-    return validation(f"{_INVALID}: {detail}")

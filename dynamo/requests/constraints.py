@@ -10,6 +10,7 @@ from typing import Any
 
 import orjson
 
+from dynamo.arns import TABLE_ARN_PATTERN
 from dynamo.errors import DynamoError, validation
 from dynamo.limits import TABLE_ARN_CHARACTERS_MAX, VALIDATION_ERRORS_MAX
 from dynamo.requests.model import Member, Shape
@@ -69,6 +70,8 @@ def _member(member: Member, value: Any, path: str) -> list[str]:
 def _own_violations(shape: Shape, value: Any, path: str) -> list[str]:
     """Return the violations of `value` itself, not of its members or elements."""
     rules = _broken_rules(shape, value)
+    if not rules and shape.is_table_reference and value.startswith("arn:") and not TABLE_ARN_PATTERN.fullmatch(value):
+        rules = ["Invalid resource type"]
     if rules and not shape.echoes_value:
         return [f"Value at '{path}' failed to satisfy constraint: {rule}" for rule in rules]
     return [_violation(f"'{_format_value(shape, value)}'", path, rule) for rule in rules]

@@ -99,6 +99,10 @@ REPORTED_WITHOUT_VALUE: Final[dict[str, re.Pattern[str]]] = {
         r"Value '.*' at '(requestItems(?:\..*\.member\.keys)?)' (failed to satisfy constraint: Member must have .*)",
         re.DOTALL,
     ),
+    **dict.fromkeys(
+        ("TransactGetItems", "TransactWriteItems"),
+        re.compile("Value '.*' at '(transactItems)' (failed to satisfy constraint: Member must have .*)", re.DOTALL),
+    ),
 }
 
 # Python equivalents of the model's patterns that use Java-only syntax, by shape name.

@@ -12,7 +12,7 @@ from dataclasses import replace
 from functools import cache
 from typing import Any, Final
 
-from dynamo.errors import serialization, validation
+from dynamo.errors import DynamoError, serialization, validation
 from dynamo.json_types import structure_error
 from dynamo.requests.constraints import violation_error, violations
 from dynamo.requests.create_table import refuse_unsupported
@@ -101,8 +101,18 @@ class RequestValidator:
             refuse_unsupported(request)
         found = violations(self._shape, request)
         if found:
-            raise violation_error([self._without_value(found[0])] if len(found) == 1 else found)
+            raise self._only_error(found[0]) if len(found) == 1 else violation_error(found)
         return request
+
+    def _only_error(self, violation: str) -> DynamoError:
+        """Return the error for a request's only violation, which some operations word in their own way."""
+        path = violation.rpartition(" at '")[2].partition("'")[0]
+        if (self.operation, path) == ("UpdateItem", "returnConsumedCapacity"):
+            return validation(violation)
+        if (self.operation, path) == ("Scan", "conditionalOperator"):
+            # DynamoDB's message says ALL, although the operator is AND.
+            return validation("Failed to satisfy constraint: Member must satisfy enum value set: [ALL, OR]")
+        return violation_error([self._without_value(violation)])
 
     def _without_value(self, violation: str) -> str:
         """Reword a request's only violation if DynamoDB reports it without the value (see REPORTED_WITHOUT_VALUE)."""

@@ -18,6 +18,7 @@ from dynamo.limits import ITEM_BYTES_MAX
 from dynamo.records import encode_record
 from dynamo.requests.index_keys import check_index_keys
 from dynamo.values import Item, encode_item, item_size
+from dynamo.wording import reworded
 from router.operations.call import Call, Services, owner_of
 from router.operations.cancellation import NO_REASON, fails_whole_request, reason_of
 from router.operations.items import common_flags
@@ -128,14 +129,17 @@ def read_action(call: Call, name: str, given: dict[str, Any]) -> Action:
     kind, parameters = _KINDS[name]
     # Fast path: most actions have only a table name and an item or key.
     has_options = len(given) > 2
-    has_expressions = has_options and parameters.check_combination(given)
-    attributes, size = measured_item(given["Item"] if name == "Put" else given["Key"])
-    if size > ITEM_BYTES_MAX:
-        raise validation("Item size has exceeded the maximum allowed size")
-    expressions = Expressions(given, len(call.body)) if has_expressions else None
-    if expressions is not None:
-        # Key attributes are checked later, because updating one cancels the transaction.
-        expressions.check()
+    try:
+        has_expressions = has_options and parameters.check_combination(given)
+        attributes, size = measured_item(given["Item"] if name == "Put" else given["Key"])
+        if size > ITEM_BYTES_MAX:
+            raise validation("Item size has exceeded the maximum allowed size")
+        expressions = Expressions(given, len(call.body)) if has_expressions else None
+        if expressions is not None:
+            # Key attributes are checked later, because updating one cancels the transaction.
+            expressions.check()
+    except DynamoError as error:
+        raise reworded(error, call.target) from None
     return Action(kind, given["TableName"], attributes, size, expressions, common_flags(given) if has_options else 0)
 
 

@@ -26,7 +26,7 @@ from dynamo.limits import EXPRESSION_SUBSTITUTIONS_BYTES_MAX
 from dynamo.queries.filters import check_key_paths
 from dynamo.queries.legacy import translate_attributes_to_get, translate_expected, translate_updates
 from dynamo.values import Item, canonical_item, canonical_value
-from dynamo.wording import TwoWordings, newer_text
+from dynamo.wording import BadCombination, TwoWordings, newer_text
 from topology.catalog.tables import TableInfo
 
 _VALUE_PARAMETERS: Final = frozenset(
@@ -63,7 +63,7 @@ class ParameterNames:
                     self._refuse_mixture(request, given)
         if "ExpressionAttributeNames" in request:
             if not given:
-                raise validation("ExpressionAttributeNames can only be specified when using expressions")
+                raise BadCombination("ExpressionAttributeNames can only be specified when using expressions")
             if not request["ExpressionAttributeNames"]:
                 raise validation("ExpressionAttributeNames must not be empty")
         if "ExpressionAttributeValues" in request:
@@ -71,7 +71,7 @@ class ParameterNames:
             if users and not any(name in request for name in users):
                 text = "ExpressionAttributeValues can only be specified when using expressions"
                 verb = "is" if len(users) == 1 else "are"
-                raise TwoWordings(f"{text}: {' and '.join(users)} {verb} null", text)
+                raise BadCombination(text, f": {' and '.join(users)} {verb} null")
             if not request["ExpressionAttributeValues"]:
                 raise validation("ExpressionAttributeValues must not be empty")
         return has_legacy or bool(given)
@@ -82,28 +82,28 @@ class ParameterNames:
             # DynamoDB's only exception: KeyConditions may be combined with the other expressions of a Query.
             legacy.remove("KeyConditions")
         if legacy:
-            raise validation(
+            raise BadCombination(
                 "Can not use both expression and non-expression parameters in the same request: "
                 f"Non-expression parameters: {{{', '.join(legacy)}}} Expression parameters: {{{', '.join(given)}}}"
             )
 
 
-def canonical_values(request: dict[str, Any]) -> Item | None:
+def canonical_values(request: dict[str, Any], *, are_operands: bool = True) -> Item | None:
     """Return the validated and normalized ExpressionAttributeValues, or None if the request has none."""
     raw = request.get("ExpressionAttributeValues")
     if raw is None:
         return None
     try:
-        return canonical_item(raw, are_operands=True)
+        return canonical_item(raw, are_operands=are_operands)
     except DynamoError as error:
-        raise _with_placeholder(raw, error) from error
+        raise _with_placeholder(raw, error, are_operands) from error
 
 
-def _with_placeholder(raw: Any, error: DynamoError) -> DynamoError:
+def _with_placeholder(raw: Any, error: DynamoError, are_operands: bool) -> DynamoError:
     if error.code == "ValidationException" and isinstance(raw, dict):
         for name, value in raw.items():
             try:
-                canonical_value(value, is_operand=True)
+                canonical_value(value, is_operand=are_operands)
             except DynamoError as found:
                 older = f"ExpressionAttributeValues contains invalid value: {found.message} for key {name}"
                 return TwoWordings(older, newer_text(found))
@@ -115,8 +115,11 @@ class Expressions:
 
     __slots__ = ("condition", "is_legacy", "names", "projection", "texts", "update", "values")
 
-    def __init__(self, request: dict[str, Any], body_bytes: int) -> None:
-        """`body_bytes` is the size of the raw request. Raises ValidationException with the parsers' messages."""
+    def __init__(self, request: dict[str, Any], body_bytes: int, *, are_operands: bool = True) -> None:
+        """`body_bytes` is the size of the raw request. Raises ValidationException with the parsers' messages.
+
+        With `are_operands`, expression values may nest one level deeper than a stored attribute.
+        """
         get = request.get
         self.update: Update | None = None
         self.condition: Condition | None = None
@@ -130,7 +133,7 @@ class Expressions:
             self._translate(request)
             return
         self.names: dict[str, str] | None = get("ExpressionAttributeNames")
-        self.values = canonical_values(request)
+        self.values = canonical_values(request, are_operands=are_operands)
         # A value's JSON is longer than its counted size, so a body within the limit needs no measuring.
         if body_bytes > EXPRESSION_SUBSTITUTIONS_BYTES_MAX:
             check_substitutions_size(self.names, self.values)

@@ -69,7 +69,7 @@ def query(services: Services, call: Call, request: dict[str, Any]) -> None:
     """Validate a Query request and submit the read, which responds to `call`. Raises DynamoError."""
     try:
         _PARAMETERS.check_combination(request)
-        read = RangeRequest(request, is_query=True)
+        read = RangeRequest(request)
         conditions = _read(read, len(call.body))
     except DynamoError as error:
         raise reworded(error, call.target) from None

@@ -42,9 +42,9 @@ class RangeRequest:
         "values",
     )
 
-    def __init__(self, request: dict[str, Any], *, is_query: bool) -> None:
+    def __init__(self, request: dict[str, Any]) -> None:
         """Check only Select, raising ValidationException. The caller runs the `read_*` methods in DynamoDB's order."""
-        check_select(request, is_query=is_query)
+        check_select(request)
         self.request = request
         # Stays None for the legacy KeyConditions parameter, which dynamo.queries.legacy parses.
         self.key_conditions: KeyConditions | None = None

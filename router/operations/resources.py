@@ -101,6 +101,8 @@ def check_policy_arn(arn: str) -> None:
         raise invalid_parameter(
             f"Invalid resource arn provided, only table or stream is accepted. Provided resource arn: {arn}"
         )
+    if arn.split(":")[2:3] != ["dynamodb"]:
+        raise invalid_parameter(f"Invalid resource Arn: {arn}")
     if not kind:
         raise invalid_parameter(f"Provided Arn is not a DynamoDB resource arn: {arn}")
     if account_of(arn) not in ("", own_account()):

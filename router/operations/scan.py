@@ -8,8 +8,10 @@ from __future__ import annotations
 
 from typing import Any
 
+from dynamo.errors import DynamoError
 from dynamo.limits import PAGE_BYTES_MAX
 from dynamo.queries.start_keys import check_segments, scan_range
+from dynamo.wording import reworded
 from router.capacity.gate import Access, Metered
 from router.capacity.tickets import Ticket
 from router.operations.call import Call, Services, operation_of
@@ -130,13 +132,16 @@ class _ScanRun:
 
 def scan(services: Services, call: Call, request: dict[str, Any]) -> None:
     """Validate a Scan request and start its reads. The response is sent when the page is complete."""
-    _PARAMETERS.check_combination(request)
-    read = RangeRequest(request, is_query=False)
-    read.read_legacy_projection()
-    read.read_legacy_filter("ScanFilter")
-    read.read_start_key()
     segment, total_segments = request.get("Segment"), request.get("TotalSegments")
-    check_segments(segment, total_segments)
+    try:
+        _PARAMETERS.check_combination(request)
+        read = RangeRequest(request)
+        read.read_legacy_projection()
+        read.read_legacy_filter("ScanFilter")
+        read.read_start_key()
+        check_segments(segment, total_segments)
+    except DynamoError as error:
+        raise reworded(error, call.target) from None
     read.read_expressions(len(call.body))
     table = find_active(services, call, request["TableName"])
     if table is None:

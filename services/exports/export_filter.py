@@ -36,7 +36,7 @@ class ExportFilter:
             raise validation(f"FilterSpecification must not be larger than {FILTER_BYTES_MAX} bytes in Trizone")
         _PARAMETERS.check_combination(specification)
         # Parse a copy, because values are canonicalized in place.
-        self._read = read = RangeRequest(orjson.loads(encoded), is_query=False)
+        self._read = read = RangeRequest(orjson.loads(encoded))
         read.read_expressions(len(encoded))
         self._bindings = Bindings(read.names, read.values)
         self.projects = read.projection is not None

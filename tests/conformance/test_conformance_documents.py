@@ -268,10 +268,14 @@ def test_a_number_set_with_null_is_refused(client: Any, table: str) -> None:
 
 
 @pytest.mark.parametrize("kind", ["L", "M"])
-def test_a_value_that_is_only_compared_may_be_one_level_deeper(client: Any, table: str, kind: str) -> None:
+def test_an_operand_may_be_one_level_deeper_only_in_filters_and_transactions(
+    client: Any, table: str, kind: str
+) -> None:
     key, deep = item(pk="operand"), {":deep": nested(LEVELS_MAX + 1, kind)}
     condition = {"ConditionExpression": "a = :deep", "ExpressionAttributeValues": deep}
-    assert refusal(client.put_item, TableName=table, Item=key, **condition)[0] == "ConditionalCheckFailedException"
+    put = {"TableName": table, "Item": key, **condition}
+    assert refusal(client.put_item, **put)[1].startswith(f"{ONE_ERROR}Nesting Levels have exceeded supported limits")
+    assert refusal(client.transact_write_items, TransactItems=[{"Put": put}])[1].endswith("[ConditionalCheckFailed]")
     filtered = {"FilterExpression": "a = :deep", "ExpressionAttributeValues": deep}
     assert client.scan(TableName=table, **filtered)["Items"] == []
     stored = {"UpdateExpression": "SET a = :deep", "ExpressionAttributeValues": deep}

@@ -11,6 +11,7 @@ import pytest
 from conformance_support import (
     INVALID,
     NOT_FOUND,
+    ONE_ERROR,
     VALIDATION,
     Index,
     Tables,
@@ -203,22 +204,26 @@ def test_a_filter_decides(client: Any, row_table: str, text: str, placeholder: A
 REFUSALS = [
     pytest.param(
         {"Segment": 1},
-        "The TotalSegments parameter is required but was not present in the request when Segment parameter is present",
+        ONE_ERROR + "The TotalSegments parameter is required but was not present in the request when Segment parameter "
+        "is present",
         id="segment without total",
     ),
     pytest.param(
         {"Segment": 0},
-        "The TotalSegments parameter is required but was not present in the request when Segment parameter is present",
+        ONE_ERROR + "The TotalSegments parameter is required but was not present in the request when Segment parameter "
+        "is present",
         id="segment 0 without total",
     ),
     pytest.param(
         {"TotalSegments": 4},
-        "The Segment parameter is required but was not present in the request when parameter TotalSegments is present",
+        ONE_ERROR + "The Segment parameter is required but was not present in the request when parameter TotalSegments "
+        "is present",
         id="total without segment",
     ),
     pytest.param(
         {"Segment": 5, "TotalSegments": 5},
-        "The Segment parameter is zero-based and must be less than parameter TotalSegments: Segment: 5 is not less "
+        ONE_ERROR
+        + "The Segment parameter is zero-based and must be less than parameter TotalSegments: Segment: 5 is not less "
         "than TotalSegments: 5",
         id="segment not below total",
     ),
@@ -259,28 +264,29 @@ REFUSALS = [
     ),
     pytest.param(
         {"ExpressionAttributeValues": values(v=1)},
-        "ExpressionAttributeValues can only be specified when using expressions: FilterExpression is null",
+        ONE_ERROR + "ExpressionAttributeValues can only be specified when using expressions",
         id="values without an expression",
     ),
     pytest.param(
         {"ExpressionAttributeNames": {"#n": "n"}},
-        "ExpressionAttributeNames can only be specified when using expressions",
+        ONE_ERROR + "ExpressionAttributeNames can only be specified when using expressions",
         id="names without an expression",
     ),
     pytest.param(
         {"ProjectionExpression": "n", "AttributesToGet": ["n"]},
-        "Can not use both expression and non-expression parameters in the same request: Non-expression parameters: "
+        ONE_ERROR
+        + "Can not use both expression and non-expression parameters in the same request: Non-expression parameters: "
         "{AttributesToGet} Expression parameters: {ProjectionExpression}",
         id="projection in both languages",
     ),
     pytest.param(
         {"ExclusiveStartKey": item(pk="a", n=1)},
-        STARTING_KEY + ": The provided key element does not match the schema",
+        STARTING_KEY,
         id="start key with more than the key",
     ),
     pytest.param(
         {"ExclusiveStartKey": item(pk=1)},
-        STARTING_KEY + ": The provided key element does not match the schema",
+        STARTING_KEY,
         id="start key of another type",
     ),
 ]
@@ -301,11 +307,7 @@ def test_a_start_key_of_another_segment_is_refused(client: Any, table: str) -> N
     other = (segment + 1) % 4
     assert refusal(
         client.scan, TableName=table, Segment=other, TotalSegments=4, ExclusiveStartKey=start["LastEvaluatedKey"]
-    ) == (
-        VALIDATION,
-        f"{STARTING_KEY}: Invalid ExclusiveStartKey. Please use ExclusiveStartKey with correct Segment. "
-        f"TotalSegments: 4 Segment: {other}",
-    )
+    ) == (VALIDATION, STARTING_KEY)
 
 
 def test_a_table_that_does_not_exist_is_not_found(client: Any) -> None:

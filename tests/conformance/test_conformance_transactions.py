@@ -137,9 +137,9 @@ def test_a_hundred_actions(client: Any, table: str, name: str) -> None:
         client.transact_write_items, TransactItems=[put(table, pk=f"{name} {number}") for number in range(101)]
     )
     assert code == VALIDATION
-    assert message.startswith("1 validation error detected: Value '[")
-    assert message.endswith(
-        "]' at 'transactItems' failed to satisfy constraint: Member must have length less than or equal to 100"
+    assert message == (
+        "1 validation error detected: Value at 'TransactItems' failed to satisfy constraint: "
+        "Member must have length less than or equal to 100"
     )
 
 
@@ -440,7 +440,7 @@ def test_refusals_of_reads(client: Any, table: str, name: str) -> None:
     for transact in (call, client.transact_write_items):
         assert refusal(transact, TransactItems=[]) == (
             VALIDATION,
-            "1 validation error detected: Value '[]' at 'transactItems' failed to satisfy constraint: Member must have "
+            "1 validation error detected: Value at 'TransactItems' failed to satisfy constraint: Member must have "
             "length greater than or equal to 1",
         )
 

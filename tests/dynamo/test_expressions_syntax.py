@@ -243,12 +243,12 @@ def test_4096_bytes_are_accepted_and_4097_are_not(parameter: str) -> None:
     room = 4096 - len(template[parameter].format(""))
     PARSE[parameter](template[parameter].format("x" * room))
     assert refusal(parameter, template[parameter].format("x" * (room + 1))) == (
-        "Expression size has exceeded the maximum allowed size; expression size: 4097"
+        "Expression size has exceeded the maximum allowed size;"
     )
 
 
 def test_size_is_counted_in_utf8_bytes() -> None:
-    assert refusal("ConditionExpression", "ü" * 2049).endswith("expression size: 4098")
+    assert refusal("ConditionExpression", "ü" * 2049).endswith("maximum allowed size;")
 
 
 @pytest.mark.parametrize(

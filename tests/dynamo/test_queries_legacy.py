@@ -347,7 +347,7 @@ def test_a_client_cannot_write_a_translation(parse: Any) -> None:
     for text in ("\x00a", "\x00SET #a :b", "\x00AND\nEQ #a :b", "\x00"):
         near = text.split()[0]
         assert message(parse, text) == f'Invalid {names[parse]}: Syntax error; token: "\x00", near: "{near}"'
-        parsed = f"Expression size has exceeded the maximum allowed size; expression size: {len(text) + 5000}"
+        parsed = "Expression size has exceeded the maximum allowed size;"
         assert message(parse, text + "x" * 5000) == f"Invalid {names[parse]}: {parsed}"
 
 

@@ -177,7 +177,6 @@ EMPTY = (
 )
 PARAMETER = "One or more parameter values were invalid:"
 INVALID = "The provided starting key is invalid"
-SCHEMA = "The provided key element does not match the schema"
 OUTSIDE = "The provided starting key is outside query boundaries based on provided conditions"
 NO_MATCH = "The provided starting key does not match the range key predicate"
 ONE_ROW = "The query can return at most one row and cannot be restarted"
@@ -226,7 +225,7 @@ def message(call: Any, *arguments: Any, **named: Any) -> str:
         (GLOBAL, conditions(c="= b"), key(a="a", b="a", c="a"), OUTSIDE),
         (COMPOUND, conditions(c="= a", d="= a"), key(a="a", b="a", c="c", d="a"), ONE_ROW),
         (COMPOUND, conditions(c="= a", d="> b"), key(a="a", b="a", c="b", d="a"), NO_MATCH),
-        (RANGE, conditions(a="= a"), {"a": {"S": "a"}, "b": {"S": ""}}, f"{INVALID}: {EMPTY} b"),
+        (RANGE, conditions(a="= a"), {"a": {"S": "a"}, "b": {"S": ""}}, INVALID),
         (HASH, conditions(a="= a"), key(a="a"), NOTHING_FOLLOWS),
         (HASH, conditions(a="= a"), key(a="b"), NOTHING_FOLLOWS),
         (RANGE, conditions(a="= a", b="= m"), key(a="a", b="m"), NOTHING_FOLLOWS),
@@ -264,9 +263,9 @@ def test_pages_of_a_query_neither_skip_nor_repeat(kind: KeyType, where: str, bac
 @pytest.mark.parametrize(
     ("layout", "start", "expected"),
     [
-        (HASH, {}, f"{INVALID}: {SCHEMA}"),
-        (HASH, key(a="n1"), f"{INVALID}: {SCHEMA}"),
-        (RANGE, key(a="a", z="a"), f"{INVALID}: {SCHEMA}"),
+        (HASH, {}, INVALID),
+        (HASH, key(a="n1"), INVALID),
+        (RANGE, key(a="a", z="a"), INVALID),
         (LOCAL, key(a="a", z="1"), INVALID),
         (LOCAL, key(a="n1", x="1", y="1"), INVALID),
         (LOCAL, key(a="1", b="n1", c="a"), INVALID),
@@ -291,19 +290,16 @@ def test_a_start_key_of_another_segment_is_refused() -> None:
     start = key(a="1")
     own = 0 if entry_key_of(HASH, start)[0] < 128 else 1
     assert scan_range(HASH, start, segment=own, total_segments=2).start == entry_key_of(HASH, start) + b"\x00"
-    assert message(scan_range, HASH, start, segment=1 - own, total_segments=2) == (
-        "The provided starting key is invalid: Invalid ExclusiveStartKey. Please use ExclusiveStartKey with correct "
-        f"Segment. TotalSegments: 2 Segment: {1 - own}"
-    )
+    assert message(scan_range, HASH, start, segment=1 - own, total_segments=2) == INVALID
 
 
 @pytest.mark.parametrize(
     ("value", "expected"),
     [
         ({}, f"{INVALID}: Supplied AttributeValue is empty, must contain exactly one of the supported datatypes"),
-        ({"SS": []}, f"{INVALID}: One or more parameter values were invalid: An string set  may not be empty"),
+        ({"SS": []}, "One or more parameter values were invalid: An string set  may not be empty"),
         ({"NS": []}, "One or more parameter values were invalid: An number set  may not be empty"),
-        ({"SS": ["a", "a"]}, "One or more parameter values were invalid: Input collection [a, a] contains duplicates."),
+        ({"SS": ["a", "a"]}, f'{PARAMETER} Input collection ["a", "a"] contains duplicates.'),
         ({"N": "b"}, "The parameter cannot be converted to a numeric value: b"),
     ],
 )
@@ -313,7 +309,7 @@ def test_values_of_a_start_key_are_judged_before_the_table(value: Any, expected:
 
 def test_a_start_key_with_an_attribute_without_a_name_is_refused() -> None:
     nameless = {"": {"S": "a"}}
-    assert message(canonical_start_key, nameless) == f"{INVALID}: Empty attribute name"
+    assert message(canonical_start_key, nameless) == "Empty attribute name"
 
 
 @pytest.mark.parametrize(

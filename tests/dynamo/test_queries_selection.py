@@ -71,8 +71,7 @@ def message(call: Any, *arguments: Any, **named: Any) -> str:
     ],
 )
 def test_a_select_that_contradicts_the_rest_is_refused(request_members: dict[str, Any], expected: str) -> None:
-    assert message(check_select, request_members, is_query=False) == expected
-    assert message(check_select, request_members, is_query=True) == f"1 validation error detected: {expected}"
+    assert message(check_select, request_members) == f"1 validation error detected: {expected}"
 
 
 @pytest.mark.parametrize(
@@ -86,7 +85,7 @@ def test_a_select_that_contradicts_the_rest_is_refused(request_members: dict[str
     ],
 )
 def test_a_select_that_makes_sense_is_accepted(request_members: dict[str, Any]) -> None:
-    check_select(request_members, is_query=True)
+    check_select(request_members)
 
 
 HELD = ("a", "c", "b", "e")

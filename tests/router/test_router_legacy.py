@@ -270,7 +270,7 @@ def test_no_text_of_a_client_is_a_translation(
     else:
         body = (request(name) if name not in ("Query", "Scan") else {"TableName": "things"}) | asked
     expected = (
-        f"Expression size has exceeded the maximum allowed size; expression size: {len(text)}"
+        "Expression size has exceeded the maximum allowed size;"
         if padding
         else 'Syntax error; token: "\x00", near: "\x00AND"'
     )

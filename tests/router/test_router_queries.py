@@ -280,6 +280,7 @@ def test_the_capacity_of_a_page_is_that_of_its_sum(
 
 
 START = item("a", 2)
+ONE_ERROR = "1 validation error detected: "
 MIXED = "Can not use both expression and non-expression parameters in the same request: "
 
 
@@ -468,22 +469,24 @@ def test_a_table_that_is_gone_is_asked_for_once_more(bench: Any) -> None:
     [
         (
             {"Segment": 1},
-            "The TotalSegments parameter is required but was not present in the request when Segment parameter is "
+            ONE_ERROR
+            + "The TotalSegments parameter is required but was not present in the request when Segment parameter is "
             "present",
         ),
         (
             {"TotalSegments": 2},
-            "The Segment parameter is required but was not present in the request when parameter TotalSegments is "
+            ONE_ERROR
+            + "The Segment parameter is required but was not present in the request when parameter TotalSegments is "
             "present",
         ),
         (
             {"Segment": 5, "TotalSegments": 5},
-            "The Segment parameter is zero-based and must be less than parameter TotalSegments: "
+            ONE_ERROR + "The Segment parameter is zero-based and must be less than parameter TotalSegments: "
             "Segment: 5 is not less than TotalSegments: 5",
         ),
         (
             {"ExclusiveStartKey": {"pk": {"S": "a"}, "b": {"S": "b"}}},
-            "The provided starting key is invalid: The provided key element does not match the schema",
+            "The provided starting key is invalid",
         ),
         (
             {"AttributesToGet": ["a", "a"]},
@@ -491,7 +494,7 @@ def test_a_table_that_is_gone_is_asked_for_once_more(bench: Any) -> None:
         ),
         (
             {"ScanFilter": {}, "FilterExpression": "attribute_exists(a)"},
-            MIXED + "Non-expression parameters: {ScanFilter} Expression parameters: {FilterExpression}",
+            ONE_ERROR + MIXED + "Non-expression parameters: {ScanFilter} Expression parameters: {FilterExpression}",
         ),
         (
             {"FilterExpression": "pk.a = :a", "ExpressionAttributeValues": {":a": {"S": "a"}}},

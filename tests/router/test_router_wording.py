@@ -45,6 +45,11 @@ def newer_requests(value):
     yield "", "Query", TABLE | operand("KeyConditionExpression", value)
     yield "", "Query", TABLE | BY_KEY | {"QueryFilter": equal}
     yield "", "Query", TABLE | BY_KEY | {"ExclusiveStartKey": {"pk": value}}
+    yield "", "Scan", TABLE | {"ExclusiveStartKey": {"pk": value}}
+    yield "", "TransactGetItems", {"TransactItems": [{"Get": TABLE | {"Key": {"pk": value}}}]}
+    yield "", "TransactWriteItems", {"TransactItems": [{"Put": TABLE | {"Item": KEY | {"v": value}}}]}
+    check = TABLE | {"Key": KEY} | operand("ConditionExpression", value)
+    yield "", "TransactWriteItems", {"TransactItems": [{"ConditionCheck": check}]}
 
 
 @pytest.mark.parametrize(
@@ -76,10 +81,9 @@ def test_a_bad_value_is_worded_by_its_operation(refusal, value, older, newer):
     for prefix, operation, request in newer_requests(value):
         assert refusal(operation, request) == prefix + newer, request
     assert refusal("BatchWriteItem", {"RequestItems": {"things": [{"PutRequest": {"Item": {"pk": value}}}]}}) == older
-    assert refusal("TransactGetItems", {"TransactItems": [{"Get": TABLE | {"Key": {"pk": value}}}]}) == older
-    assert (
-        refusal("ExecuteStatement", {"Statement": "INSERT INTO things VALUE {'pk': ?}", "Parameters": [value]}) == older
-    )
+    insert = {"Statement": "INSERT INTO things VALUE {'pk': ?}", "Parameters": [value]}
+    assert refusal("ExecuteStatement", insert) == older
+    assert refusal("ExecuteTransaction", {"TransactStatements": [insert]}) == older
     wrapped = f"ExpressionAttributeValues contains invalid value: {older} for key :v"
     assert refusal("Scan", TABLE | operand("FilterExpression", value)) == wrapped
 
@@ -89,12 +93,99 @@ def test_a_value_without_a_type_keeps_the_older_text(refusal):
     assert refusal("PutItem", TABLE | {"Item": KEY | {"v": {}}}) == text
 
 
-def test_only_the_older_text_names_the_missing_expression(refusal):
+def test_the_error_for_unused_values_does_not_name_the_missing_expression(refusal):
     text = "ExpressionAttributeValues can only be specified when using expressions"
     unused = TABLE | {"ExpressionAttributeValues": {":v": {"S": "v"}}}
     assert refusal("DeleteItem", unused | {"Key": KEY}) == ONE + text
     assert refusal("Query", unused) == text
-    assert refusal("Scan", unused) == f"{text}: FilterExpression is null"
+    assert refusal("Scan", unused) == ONE + text
+    assert refusal("TransactWriteItems", {"TransactItems": [{"Delete": unused | {"Key": KEY}}]}) == text
+
+
+def nested(levels):
+    return {"L": [nested(levels - 1)]} if levels > 1 else {"S": "leaf"}
+
+
+@pytest.mark.parametrize(("operation", "member"), [("PutItem", "Item"), ("UpdateItem", "Key"), ("DeleteItem", "Key")])
+def test_an_operand_of_a_single_write_has_the_depth_limit_of_an_attribute(store_bench, refusal, operation, member):
+    write = {"TableName": "absent", member: KEY}
+    deepest, too_deep = (write | operand("ConditionExpression", nested(levels)) for levels in (32, 33))
+    assert store_bench.call(operation, deepest).error[0] == "ResourceNotFoundException"
+    assert refusal(operation, too_deep).startswith(f"{ONE}Nesting Levels have exceeded supported limits")
+
+
+def test_the_error_for_an_oversized_expression_omits_its_size(refusal):
+    text = "Invalid ProjectionExpression: Expression size has exceeded the maximum allowed size;"
+    read = TABLE | {"ProjectionExpression": "a" * 4097}
+    assert refusal("GetItem", read | {"Key": KEY}) == refusal("Scan", read) == text
+
+
+@pytest.mark.parametrize("key", [{}, {"other": {"S": "a"}}, {"pk": {"N": "1"}}, {"pk": {"S": ""}}])
+def test_the_error_for_a_start_key_that_does_not_fit_omits_the_cause(refusal, key):
+    assert refusal("Scan", TABLE | {"ExclusiveStartKey": key}) == "The provided starting key is invalid"
+
+
+@pytest.mark.parametrize(("operation", "action"), [("TransactGetItems", "Get"), ("TransactWriteItems", "Delete")])
+@pytest.mark.parametrize(("count", "bound"), [(0, "greater than or equal to 1"), (101, "less than or equal to 100")])
+def test_a_transaction_of_the_wrong_length_is_reported_without_its_value(refusal, operation, action, count, bound):
+    actions = [{action: {"TableName": "things", "Key": KEY, "ExpressionAttributeNames": {"#n": "a\nb"}}}] * count
+    assert refusal(operation, {"TransactItems": actions}) == (
+        f"{ONE}Value at 'TransactItems' failed to satisfy constraint: Member must have length {bound}"
+    )
+
+
+@pytest.mark.parametrize(
+    ("members", "opening"),
+    [
+        ({"Select": "COUNT", "ProjectionExpression": "a"}, f"{ONE}Cannot specify the ProjectionExpression"),
+        ({"Select": "SPECIFIC_ATTRIBUTES"}, f"{ONE}Must specify the AttributesToGet"),
+        ({"Segment": 0}, f"{ONE}The TotalSegments parameter is required"),
+        ({"TotalSegments": 1}, f"{ONE}The Segment parameter is required"),
+        ({"Segment": 1, "TotalSegments": 1}, f"{ONE}The Segment parameter is zero-based"),
+        ({"AttributesToGet": ["a"], "ProjectionExpression": "a"}, f"{ONE}Can not use both"),
+        ({"ExpressionAttributeNames": {"#a": "a"}}, f"{ONE}ExpressionAttributeNames can only"),
+        ({"ConditionalOperator": "OR"}, f"{ONE}ConditionalOperator cannot be used"),
+        ({"ProjectionExpression": "a", "ExpressionAttributeNames": {}}, "ExpressionAttributeNames must not be empty"),
+        ({"FilterExpression": ""}, "Invalid FilterExpression"),
+    ],
+)
+def test_scan_prefixes_errors_about_a_combination_of_parameters(refusal, members, opening):
+    assert refusal("Scan", TABLE | members).startswith(opening)
+
+
+def test_only_update_item_reports_a_bad_capacity_mode_without_the_prefix(refusal):
+    request = TABLE | {"Key": KEY, "ReturnConsumedCapacity": "SOME"}
+    text = (
+        "Value 'SOME' at 'returnConsumedCapacity' failed to satisfy constraint: "
+        "Member must satisfy enum value set: [INDEXES, TOTAL, NONE]"
+    )
+    assert refusal("UpdateItem", request) == text
+    assert refusal("DeleteItem", request) == ONE + text
+    assert refusal("UpdateItem", TABLE | {"Key": KEY, "ReturnValues": "SOME"}).startswith(ONE)
+
+
+def test_only_scan_reports_a_bad_conditional_operator_without_its_name(refusal):
+    request = TABLE | {"ConditionalOperator": "XOR"}
+    assert refusal("Scan", request) == "Failed to satisfy constraint: Member must satisfy enum value set: [ALL, OR]"
+    assert refusal("Query", request).startswith(f"{ONE}Value 'XOR' at 'conditionalOperator'")
+
+
+@pytest.mark.parametrize("resource", ["table/things/index/by_tag", "table/things/stream/2026", "global-table/things"])
+def test_a_table_name_that_is_another_resources_arn_is_refused(refusal, resource):
+    arn = f"arn:aws:dynamodb:us-east-1:000000000000:{resource}"
+    get, rule = {"TableName": arn, "Key": KEY}, "failed to satisfy constraint: Invalid resource type"
+    for operation in ("GetItem", "Scan", "DescribeTable", "CreateTable"):
+        assert refusal(operation, get) == f"{ONE}Value '{arn}' at 'tableName' {rule}"
+    assert refusal("TransactGetItems", {"TransactItems": [{"Get": get}]}) == (
+        f"{ONE}Value '{arn}' at 'transactItems.1.member.get.tableName' {rule}"
+    )
+    assert refusal("BatchGetItem", {"RequestItems": {arn: {"Keys": [KEY]}}}) == f"Invalid TableArn: {arn}"
+
+
+@pytest.mark.parametrize("operation", ["PutResourcePolicy", "GetResourcePolicy", "DeleteResourcePolicy"])
+@pytest.mark.parametrize("arn", ["arn:aws:s3:::bucket", "arn:aws:glue:us-east-1:000000000000:table/things"])
+def test_a_policy_operation_refuses_another_services_arn(refusal, operation, arn):
+    assert refusal(operation, {"ResourceArn": arn, "Policy": "{}"}) == f"{INVALID}Invalid resource Arn: {arn}"
 
 
 @pytest.mark.parametrize(
