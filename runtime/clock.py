@@ -7,12 +7,19 @@ virtual time. tests/tidy lists the tools that may call `time` directly.
 from __future__ import annotations
 
 import time
+from functools import partial
 from typing import Protocol
+
+from runtime.system.machine import CONTINUOUS_CLOCK_ID
 
 
 class Clock(Protocol):
     def monotonic(self) -> float:
         """Return seconds since an arbitrary origin. The value never decreases."""
+        ...
+
+    def continuous(self) -> float:
+        """Like `monotonic`, but always includes the time for which the machine has slept."""
         ...
 
     def wall_ms(self) -> int:
@@ -23,10 +30,17 @@ class Clock(Protocol):
 class SystemClock:
     # Bound directly to avoid an extra call, because the hot path reads the clock for every batch.
     monotonic = staticmethod(time.monotonic)
+    continuous = staticmethod(partial(time.clock_gettime, CONTINUOUS_CLOCK_ID))
 
     @staticmethod
     def wall_ms() -> int:
         return time.time_ns() // 1_000_000
+
+
+class ContinuousClock(SystemClock):
+    """The clock of a process in which everything must keep ageing while the machine sleeps, such as a cache."""
+
+    monotonic = staticmethod(SystemClock.continuous)
 
 
 class SkewedClock:
@@ -52,6 +66,9 @@ class SkewedClock:
     def monotonic(self) -> float:
         return self._origin + (self._clock.monotonic() - self._since) * self._rate
 
+    def continuous(self) -> float:
+        return self.monotonic() + (self._clock.continuous() - self._clock.monotonic())
+
     def wall_ms(self) -> int:
         return self._clock.wall_ms() + self._offset_ms
 
@@ -66,13 +83,18 @@ class ManualClock:
 
     def __init__(self, start_s: float = 1000.0, wall_start_ms: int = 1_700_000_000_000) -> None:
         self.now_s = start_s
+        # Increase this to imitate a sleep of the machine.
+        self.slept_s = 0.0
         self._wall_offset_ms = wall_start_ms - int(start_s * 1000)
 
     def monotonic(self) -> float:
         return self.now_s
 
+    def continuous(self) -> float:
+        return self.now_s + self.slept_s
+
     def wall_ms(self) -> int:
-        return int(self.now_s * 1000) + self._wall_offset_ms
+        return int(self.continuous() * 1000) + self._wall_offset_ms
 
     def advance(self, seconds: float) -> None:
         if seconds < 0:

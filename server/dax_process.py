@@ -29,7 +29,7 @@ from router.operations.large import LargeCalls
 from router.regions.region_check import reject_remote_regions
 from router.routing.discovery import NodeSources
 from runtime import compiled
-from runtime.clock import SystemClock
+from runtime.clock import ContinuousClock
 from runtime.garbage import end_start_up, tune_allocator_for_tls
 from runtime.logs import get_logger
 from runtime.open_files import allow_open_files
@@ -68,7 +68,7 @@ async def run(
             own.id,
             cluster_id,
             tasks,
-            clock=SystemClock(),
+            clock=ContinuousClock(),
             rng=random.SystemRandom(),
             stores=stores_of(settings, folder),
             memory_bytes=settings.limits.router_memory_bytes or process_memory_bytes(settings.processes_on(own.host)),

@@ -91,6 +91,8 @@ class _WorldClock:
     def monotonic(self) -> float:
         return self._world.now
 
+    continuous = monotonic
+
     def wall_ms(self) -> int:
         """Return 0, because clients create no timestamps."""
         return 0

@@ -36,6 +36,8 @@ class DriftingClock:
     def monotonic(self) -> float:
         return self._shown_s + (self._world.now - self._since_s) * self._rate
 
+    continuous = monotonic
+
     def seconds_until(self, shown_s: float) -> float:
         """Return the true time until `monotonic` reaches `shown_s`, at the current rate."""
         return (shown_s - self.monotonic()) / self._rate

@@ -55,7 +55,7 @@ class LeaderClock:
     """The clock of one leader, whose wall time has a fixed offset. Implements runtime.clock.Clock."""
 
     def __init__(self, seconds: Callable[[], float], offset_ms: int) -> None:
-        self.monotonic = seconds
+        self.monotonic = self.continuous = seconds
         self._offset_ms = offset_ms
 
     def wall_ms(self) -> int:

@@ -72,11 +72,10 @@ class StreamUpkeep:
         return effective_value(self._catalog, "stream_retention_ms", self._settings.retention_ms)
 
     def _aged_position(self, partition: int, stream_id: int, position: int) -> int:
-        now_s, steady_ms = self._steady_clock.elapsed_s(), self._steady_clock.wall_ms()
+        now = self._steady_clock.read()
         if (partition, stream_id) not in self._ages:
-            self._ages[partition, stream_id] = StreamAges(position, now_s)
-        ages = self._ages[partition, stream_id]
-        return ages.aged_position(position, now_s=now_s, steady_ms=steady_ms, retention_ms=self._retention_ms)
+            self._ages[partition, stream_id] = StreamAges(position, now)
+        return self._ages[partition, stream_id].aged_position(position, now, retention_ms=self._retention_ms)
 
     def _next_command(
         self, partition: int, history: History, stream: catalog_pb2.Stream

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ctypes
 import socket
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -16,6 +17,8 @@ from runtime.system import USES_LINUX
 MOUNT_TABLE: Final = Path("/proc/self/mounts")
 # The TCP sockets of this machine, with their users. Other systems show these only to root.
 SOCKET_TABLES: Final = (Path("/proc/net/tcp"), Path("/proc/net/tcp6")) if USES_LINUX else ()
+# The clock that keeps counting while the machine sleeps. `time.monotonic` stops on both Linux and macOS.
+CONTINUOUS_CLOCK_ID: Final[int] = getattr(time, "CLOCK_BOOTTIME" if USES_LINUX else "CLOCK_MONOTONIC_RAW")
 
 # These constants are equal on x86-64 and arm64.
 _CLOCK_MONOTONIC: Final = 1

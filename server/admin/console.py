@@ -121,7 +121,7 @@ class RouterConsole:
         self._process_id = secrets.token_hex(8)
         self._clock = clock or SystemClock()
         cookie_name = f"trizone-{identity.cluster_id[:8]}-{identity.router_id}"
-        self.sign_in = SignIn(gate, cookie_name, self._clock.monotonic, is_tls=self.certificates is not None)
+        self.sign_in = SignIn(gate, cookie_name, self._clock, is_tls=self.certificates is not None)
         self.rights = Rights(core.authorizer.require, lambda: core.copy.tables, self.own_region)
         self._transactions = TransactionReports(identity.cluster_id, self._clock.monotonic, self.certificates)
         wait_s = settings.timeouts.operation_ms / 1000 + settings.timeouts.table_activation_ms / 1000 + CALL_MARGIN_S

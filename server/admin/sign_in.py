@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import hmac
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from http import HTTPStatus
 from typing import Any, Final
@@ -16,6 +16,7 @@ from typing import Any, Final
 from access.callers import ROOT, UNRESTRICTED, Caller
 from dynamo.errors import DynamoError
 from router.access.gate import USER_AGENT_CHARACTERS_MAX, Gate, Login
+from runtime.clock import Clock
 from runtime.wsgi import CERTIFICATE_S_LEFT, ROLE
 from server.admin import limits
 from server.admin.logins import SecretStore, StoreFull
@@ -53,11 +54,11 @@ def router_proof(gate: Gate) -> str:
 class SignIn:
     """Authenticates requests, and manages sign-in links and sessions. Thread-safe. Its methods can raise Refusal."""
 
-    def __init__(self, gate: Gate | None, cookie_name: str, now_s: Callable[[], float], *, is_tls: bool) -> None:
+    def __init__(self, gate: Gate | None, cookie_name: str, clock: Clock, *, is_tls: bool) -> None:
         """Browsers do not separate cookies by port, so `cookie_name` must be unique to this router."""
         self.is_required = is_tls or gate is not None
         self._gate = gate
-        self._now_s = now_s
+        self._now_s = now_s = clock.continuous
         self._is_tls = is_tls
         self._cookie_name = cookie_name
         self._links: SecretStore[Visitor] = SecretStore(

@@ -46,8 +46,16 @@ class Partition:
         # The offset of the leader's wall clock from the true time.
         self.ahead_ms = 0
         self.monotonic_rate = 1.0
+        self.slept_ms = 0
+
+    def sleep(self, duration_ms: int) -> None:
+        self.now_ms += duration_ms
+        self.slept_ms += duration_ms
 
     def monotonic(self) -> float:
+        return (self.now_ms - self.slept_ms) / 1000 * self.monotonic_rate
+
+    def continuous(self) -> float:
         return self.now_ms / 1000 * self.monotonic_rate
 
     def wall_ms(self) -> int:
@@ -232,11 +240,22 @@ def test_a_record_lasts_its_retention_whatever_the_wall_clock_does(at_write_ms, 
     assert "trim" in partition.look(upkeep, catalog) + partition.look(upkeep, catalog)
 
 
+def test_records_age_while_the_machine_sleeps(partition: Partition) -> None:
+    upkeep, catalog = StreamUpkeep(StreamSettings(), partition), catalog_of()
+    partition.put(record(1))
+    partition.look(upkeep, catalog)
+    for is_trimmed in (False, True):
+        partition.sleep(DAY_MS * 2 // 3)
+        assert ("trim" in partition.look(upkeep, catalog) + partition.look(upkeep, catalog)) is is_trimmed
+
+
 def test_a_new_leader_trims_old_records_after_a_grace_period(partition: Partition) -> None:
     partition.put(record(1))
     partition.now_ms += 2 * DAY_MS
     upkeep, catalog = StreamUpkeep(StreamSettings(), partition), catalog_of()
     assert partition.look(upkeep, catalog) + partition.look(upkeep, catalog) == ["roll_over"]
+    partition.sleep(int(GRACE_S * 1000) + 1)
+    assert partition.look(upkeep, catalog) == [], "a wrong clock cannot be corrected while the machine sleeps"
     partition.now_ms += int(GRACE_S * 1000) + 1
     assert partition.look(upkeep, catalog) == ["trim"]
 

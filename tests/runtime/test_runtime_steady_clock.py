@@ -42,10 +42,10 @@ def test_no_time_is_lost_to_frequent_readings_or_to_a_jump_back():
     steady = SteadyClock(wrong := SkewedClock(true))
     for _ in range(5000):
         true.advance(0.0002)
-        steady.elapsed_s()
+        steady.read()
     true.advance(60)
     wrong.skew(offset_ms=-HOUR_MS, rate=1.0)
-    assert steady.elapsed_s() == pytest.approx(61, abs=0.01)
+    assert steady.read().elapsed_s == pytest.approx(61, abs=0.01)
 
 
 @pytest.mark.parametrize("earlier_ms", [(20_000, 20_000), (-20_000, 0), (20_000, 0), (-HOUR_MS, -HOUR_MS)], ids=str)
@@ -60,3 +60,24 @@ def test_an_earlier_jump_does_not_shorten_the_wait_for_a_later_one(earlier_ms):
             errors_ms.append(steady.wall_ms() - true.wall_ms())
         assert max(errors_ms[:-11]) <= 20_000
         assert errors_ms[-1] == HOUR_MS
+
+
+@pytest.mark.parametrize("jump_ms", [0, HOUR_MS])
+@pytest.mark.parametrize("slept_s", [30, 8 * 3600])
+def test_a_sleep_counts_at_once_but_a_jump_during_it_does_not(slept_s, jump_ms):
+    true = ManualClock()
+    steady = SteadyClock(wrong := SkewedClock(true))
+    true.slept_s += slept_s
+    wrong.skew(offset_ms=jump_ms, rate=1.0)
+    assert steady.wall_ms() == true.wall_ms()
+
+
+def test_a_sleep_does_not_confirm_an_earlier_jump():
+    true = ManualClock()
+    steady = SteadyClock(wrong := SkewedClock(true))
+    wrong.skew(offset_ms=HOUR_MS, rate=1.0)
+    assert steady.wall_ms() == true.wall_ms()
+    true.slept_s += 2 * CONFIRM_JUMP_S
+    assert steady.wall_ms() == true.wall_ms()
+    true.advance(CONFIRM_JUMP_S)
+    assert steady.wall_ms() == wrong.wall_ms()

@@ -117,7 +117,7 @@ class Port:
         self.clock, self._path = ManualClock(), directory / "access.yaml"
         self._write([EVERYTHING], ALICE.secret)
         self.gate = Gate(AccessFiles(str(self._path)), SystemClock(), is_tls=is_tls)
-        sign_in = SignIn(self.gate if has_file else None, "session", self.clock.monotonic, is_tls=is_tls)
+        sign_in = SignIn(self.gate if has_file else None, "session", self.clock, is_tls=is_tls)
         tables: Any = SimpleNamespace(by_name={("us-east-1", "Orders"): None, ("us-east-1", "Salaries"): None})
         self.rights = Rights(Authorizer(CatalogCopy(), self.clock, bool).require, lambda: tables, "us-east-1")
         console: Any = StubConsole(sign_in, self.rights)
@@ -313,7 +313,7 @@ def test_a_link_expires(port: Port) -> None:
     assert port.ask("/api/sign-in", link).status == 401
 
 
-@pytest.mark.parametrize("ending", ["sign out", "time", "new secret"])
+@pytest.mark.parametrize("ending", ["sign out", "time", "sleep", "new secret"])
 def test_a_session_and_its_stream_end(port: Port, ending: str) -> None:
     cookie = port.cookie()
     events = port.ask("/api/state", Cookie=cookie).chunks
@@ -323,6 +323,8 @@ def test_a_session_and_its_stream_end(port: Port, ending: str) -> None:
         port.ask("/api/sign-out", Cookie=cookie)
     elif ending == "time":
         port.clock.advance(limits.SESSION_S)
+    elif ending == "sleep":
+        port.clock.slept_s += limits.SESSION_S
     else:
         port.change_alice(EVERYTHING, secret="another-secret-key-of-alice")
     assert next(events, None) is None
