@@ -1,7 +1,7 @@
 """Divides a node's memory among its parts. Pure.
 
 Invariant: peak usage fits, counting memtables, the block cache, in-memory logs, entries in flight to followers, and
-requests with their responses. If the configured sizes do not fit, all shrink together.
+requests with their responses. If the configured sizes do not fit, all shrink together, down to their minimums.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from replication.group import ReplicationSettings
+from replication.raft.truncation import RATIO_FOR_PRESENT_MAX
 from topology.settings.cluster import MIB, ClusterSettings
 
 # The memory of an idle node with a few partitions, including the interpreter, libraries and threads.
@@ -16,19 +17,16 @@ BASE_BYTES = 112 * MIB
 # Fractions of the memory above BASE_BYTES. The remainder is for the allocator, which rarely returns memory.
 _CACHE_SHARE = 0.12
 _MEMTABLES_SHARE = 0.30
-_LOGS_SHARE = 0.18
+_LOGS_SHARE = 0.23
 _WINDOWS_SHARE = 0.10
 _REQUESTS_SHARE = 0.15
 # The peak number of memtables. Full ones wait for a flush while new ones fill, in both the log and the item family.
 _MEMTABLES = 6
-# The growth of a log, as a multiple of its usual size, to budget for while followers catch up
-# (replication.raft.truncation).
-_LOG_GROWTH_FACTOR = 4
 # An entry in flight to a follower exists in the frame, in its encoded form and in gRPC's buffers.
 _COPIES_IN_FLIGHT = 3
 # A write is copied from the router's frame to the entry, the log and the batch. Responses are copied about as often.
 _COPIES_OF_REQUESTS = 3
-_LOG_BYTES_MIN = MIB
+_LOG_BYTES_MIN = MIB // 2
 _WINDOW_BYTES_MIN = MIB // 4
 
 
@@ -55,7 +53,9 @@ def plan(memory_bytes: int, settings: ClusterSettings, window_bytes: int) -> Mem
     storage, replication = settings.storage, settings.replication
     requests = int(free * _REQUESTS_SHARE) // _COPIES_OF_REQUESTS
     followers = settings.partitions.replicas - 1
-    logs, windows = free * _LOGS_SHARE / _LOG_GROWTH_FACTOR, free * _WINDOWS_SHARE / (followers * _COPIES_IN_FLIGHT)
+    # All logs can grow at once, while a node catches up.
+    logs = free * _LOGS_SHARE / RATIO_FOR_PRESENT_MAX
+    windows = free * _WINDOWS_SHARE / (followers * _COPIES_IN_FLIGHT)
     return MemoryPlan(
         memtable_bytes=_fitting(storage.memtable_bytes, free * _MEMTABLES_SHARE / _MEMTABLES, MIB),
         block_cache_bytes=_fitting(storage.block_cache_bytes, free * _CACHE_SHARE, MIB),

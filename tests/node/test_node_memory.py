@@ -8,8 +8,10 @@ import pytest
 from indexing_support import item, operation, put
 
 from dynamo.records import encode_record
-from node.base.memory_budget import BASE_BYTES, PAGES_MAX, plan
+from node.base.memory_budget import BASE_BYTES, PAGES_MAX, plan, shared_by
 from node.sessions import router as sessions
+from replication.group import ReplicationSettings
+from replication.raft.truncation import RATIO_FOR_PRESENT_MAX
 from runtime.memory import MemoryBudget
 from simulation.quiet import FakeRouter, QuietCluster
 from topology.settings.cluster import MIB, load_settings
@@ -23,16 +25,22 @@ LARGE = "x" * 390_000
 OK, OVERLOADED = data_pb2.OK, data_pb2.OVERLOADED
 
 
-@pytest.mark.parametrize("memory_mib", [256, 512, 1024, 2048])
-def test_the_peak_usage_of_the_memory_plan_fits_the_limit(memory_mib: int) -> None:
+@pytest.mark.parametrize(
+    ("memory_mib", "partitions"), [(256, 6), (512, 6), (1024, 6), (2048, 6), (4096, 6), (1024, 64), (2048, 64)]
+)
+def test_the_peak_usage_of_the_memory_plan_fits_the_limit(memory_mib: int, partitions: int) -> None:
     planned = plan(memory_mib * MIB, SETTINGS, WINDOW_BYTES)
-    groups = SETTINGS.partitions.count + 1
+    groups = partitions + 1
+    initial = ReplicationSettings(
+        log_bytes_kept=planned.log_bytes_kept, append_window_bytes=planned.append_window_bytes
+    )
+    per_group = shared_by(groups, initial, planned.logs_bytes, planned.windows_bytes)
     busiest = (
         BASE_BYTES
         + planned.block_cache_bytes
         + 6 * planned.memtable_bytes
-        + 4 * groups * planned.log_bytes_kept
-        + 3 * 2 * groups * planned.append_window_bytes
+        + RATIO_FOR_PRESENT_MAX * groups * per_group.log_bytes_kept
+        + 3 * 2 * groups * per_group.append_window_bytes
         + 3 * planned.requests_bytes
     )
     assert busiest <= memory_mib * MIB
