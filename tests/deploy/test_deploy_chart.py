@@ -77,10 +77,32 @@ def test_all_objects_match_the_published_schemas(render):
         (f"{S3},settings.s3.endpoint=http://other", "would override"),
         ("settings.archive.url=/tmp", "Use archive.volume"),
         ("settings.routers[0].id=r1", "must not list processes"),
+        ("router.serviceAccount.annotations.role=archive", "requires router.serviceAccount.create"),
+        ("router.serviceAccount.name=rollout", "another component"),
     ],
 )
 def test_wrong_values_are_rejected_with_the_reason(helm, values, reason):
     assert reason in helm("template", values).stderr
+
+
+def test_old_kubernetes_is_rejected_unless_the_chart_is_already_installed(helm, render):
+    assert "requires Kubernetes 1.33 or later, not v1.32.9" in helm("template", "", "--kube-version=1.32.9").stderr
+    assert render("", "--kube-version=1.32.9", "--is-upgrade") == render("", "--kube-version=1.33.0-eks-5d4a308")
+
+
+def router_accounts(objects):
+    return {templates(objects)[f"StatefulSet/router-{az}"]["spec"].get("serviceAccountName") for az in "abc"}
+
+
+def test_the_routers_use_a_created_or_an_existing_service_account(render):
+    created = render("router.serviceAccount.create=true,router.serviceAccount.annotations.role=archive")
+    assert router_accounts(created) == {"router"}
+    assert created["ServiceAccount/router"]["metadata"]["annotations"] == {"role": "archive"}
+    existing = render("router.serviceAccount.name=archive")
+    assert router_accounts(existing) == {"archive"}
+    assert "ServiceAccount/archive" not in existing
+    # With `helm upgrade --reuse-values`, the values of an earlier release have no such key.
+    assert router_accounts(render("router.serviceAccount=null")) == {None}
 
 
 def test_the_values_become_valid_settings(render):

@@ -31,6 +31,8 @@ router:
   replicas: {a: 1, b: 1, c: 1}
   # The default requests 0.4 CPU and 512Mi, and has a limit of 1Gi.
   resources: {}
+  # For an IAM role. Name an existing account, or let the chart create one, which is named `router` by default.
+  serviceAccount: {create: false, name: "", annotations: {}}
 
 # The Service `trizone`, which clients connect to.
 service:

@@ -2,7 +2,15 @@
 {{- define "trizone.validate" -}}
 {{- $s3 := .Values.archive.s3 -}}
 {{- $settings := .Values.settings -}}
-{{- if and (not .Values.singleMachine) (lt (len (uniq (values .Values.zones))) 3) -}}
+{{- $account := default dict .Values.router.serviceAccount -}}
+{{- /* `kubeVersion` in Chart.yaml would also block the upgrade of an existing installation. */ -}}
+{{- if and .Release.IsInstall (semverCompare "<1.33.0-0" .Capabilities.KubeVersion.Version) -}}
+  {{- fail (printf "Trizone requires Kubernetes 1.33 or later, not %s. With `helm template`, set --kube-version" .Capabilities.KubeVersion.Version) -}}
+{{- else if and $account.annotations (not $account.create) -}}
+  {{- fail "router.serviceAccount.annotations requires router.serviceAccount.create" -}}
+{{- else if has $account.name (list "node" "rollout" "prepare") -}}
+  {{- fail (printf "router.serviceAccount.name cannot be %s, which is the account of another component" $account.name) -}}
+{{- else if and (not .Values.singleMachine) (lt (len (uniq (values .Values.zones))) 3) -}}
   {{- fail "zones.a, zones.b and zones.c must be three different zones. For one machine, set singleMachine=true" -}}
 {{- else if and $s3.url .Values.archive.volume.enabled -}}
   {{- fail "set either archive.s3.url or archive.volume.enabled, not both" -}}

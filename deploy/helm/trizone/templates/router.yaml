@@ -1,4 +1,11 @@
 {{- $hasVolume := include "trizone.hasArchiveVolume" . }}
+{{- $account := default dict .Values.router.serviceAccount }}
+{{- $accountName := default "router" $account.name }}
+{{- if $account.create }}
+apiVersion: v1
+kind: ServiceAccount
+metadata: {{ dict "name" $accountName "annotations" (default dict $account.annotations) | toJson }}
+{{- end }}
 {{- range $az, $count := .Values.router.replicas }}
 ---
 # Routers are stateless. The StatefulSet only provides a stable name.
@@ -11,6 +18,9 @@ spec:
   {{- include "trizone.statefulSet" (list $ "router" $az) | nindent 2 }}
       # Longer than the preStop pause plus timeouts.drain_ms.
       terminationGracePeriodSeconds: 30
+      {{- if or $account.create $account.name }}
+      serviceAccountName: {{ quote $accountName }}
+      {{- end }}
       automountServiceAccountToken: false
       initContainers:
         {{- include "trizone.initContainer" $ | nindent 8 }}
