@@ -99,7 +99,7 @@ def _wrong_reads(calls: Iterable[Transaction], final: Mapping[str, Elements]) ->
 
 def _happened(call: Transaction, final: Mapping[str, Elements]) -> bool:
     """Whether the call is known to have taken effect: it returned, or a final list has an element that it appended."""
-    return call.returned_at < math.inf or any(element in final[key] for key, element in call.appends.items())
+    return call.returned_at < math.inf or any(element in final.get(key, ()) for key, element in call.appends.items())
 
 
 # --- the dependency graph ---------------------------------------------------------------------------------------------

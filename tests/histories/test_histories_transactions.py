@@ -156,3 +156,8 @@ def test_a_list_that_is_being_moved_may_be_new_in_one_item_and_then_old_in_the_o
         ),
     ]
     assert bool(check_transactions(calls, {"x": ["a"]})) is is_wrong
+
+
+@pytest.mark.parametrize("final", [{}, {"x": []}])
+def test_a_write_with_unknown_outcome_may_leave_its_keys_absent(final: Lists) -> None:
+    assert check_transactions([written(returned_at=math.inf)], final) == ""
