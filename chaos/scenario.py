@@ -21,7 +21,7 @@ from chaos.faults.registry import FAULTS, type_name_of
 from local.settings.region_layout import REGIONS_MAX
 from testbed.harness.settings import settings_text
 from topology.settings.cluster import ClusterSettings, MembershipSettings, SettingsError, load_settings
-from topology.settings.error_messages import reason_of
+from topology.settings.error_messages import reason_of, unknown_key
 from topology.settings.functions import must_be
 from topology.settings.regions import REGION_NAME, REGION_NAME_RULE
 from topology.settings.security import SecuritySettings
@@ -266,7 +266,7 @@ def load(text: str | bytes, source: str) -> Scenario:
     try:
         scenario = Scenario.model_validate(given)
     except ValidationError as error:
-        problems += [_problem(document, details, ()) for details in error.errors(include_url=False)]
+        problems += [_problem(document, Scenario, details, ()) for details in error.errors(include_url=False)]
     if scenario is not None:
         scenario = scenario.model_copy(update={"faults": tuple(faults)})
         problems += _relations(document, scenario) + _regions(document, scenario)
@@ -307,7 +307,7 @@ def _faults(document: Document, given: Any) -> tuple[list[ChaosFault], list[Prob
         try:
             fault = FAULTS[type_name].model_validate(values)
         except ValidationError as error:
-            problems += [_problem(document, details, path) for details in error.errors(include_url=False)]
+            problems += [_problem(document, FAULTS[type_name], details, path) for details in error.errors()]
             continue
         made.append(fault)
         if fault.needs_duration and fault.for_ is None:
@@ -439,11 +439,11 @@ def _settings(document: Document, given: dict[str, Any]) -> list[Problem]:
     return []
 
 
-def _problem(document: Document, details: ErrorDetails, prefix: KeyPath) -> Problem:
+def _problem(document: Document, model: type, details: ErrorDetails, prefix: KeyPath) -> Problem:
     path: KeyPath = (*prefix, *details["loc"])
     kind = details["type"]
     if kind == "extra_forbidden":
-        reason = "unknown key"
+        reason = unknown_key(model, details["loc"])
     elif kind == "missing":
         reason = "required key is missing"
     else:

@@ -27,7 +27,7 @@ from cli.start_options import (
     TemporaryPortOption,
     TemporarySecureOption,
 )
-from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError
+from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError, unknown_choice
 from local.explore.running import Session, run_of, run_quietly
 from local.explore.search import DEFAULT_KINDS, OutOfTime, Search, Sweep
 from local.start.options import FREE_PORT, StartOptions
@@ -76,8 +76,7 @@ def explore(
     """
     require_program(command[0])
     if unknown := [kind for kind in fault or () if kind not in KINDS]:
-        hint = f"use one of: {', '.join(KINDS)}"
-        raise CommandError(f"cannot explore the fault {unknown[0]!r}", hint=hint, exit_code=EXIT_USAGE)
+        raise unknown_choice(f"cannot explore the fault {unknown[0]!r}", unknown[0], KINDS)
     options = StartOptions(
         config=config,
         http_port=http_port,

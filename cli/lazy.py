@@ -16,6 +16,8 @@ from typer.main import get_group
 
 from cli import interrupts
 
+HELP_OPTIONS = ["--help", "-h"]
+
 
 class Command(NamedTuple):
     """The description of a command that is available without importing its module."""
@@ -66,7 +68,7 @@ class LazyGroup(TyperGroup):
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         if command := self._unloaded.pop(args[0], None):
-            if command.starts_cluster and not ctx.resilient_parsing and "--help" not in args:
+            if command.starts_cluster and not ctx.resilient_parsing and set(args).isdisjoint(HELP_OPTIONS):
                 with interrupts.exiting_on_interrupt():
                     from local.forking.early import early_fork_server
                 ctx.obj = ctx.with_resource(early_fork_server())

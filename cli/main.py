@@ -13,7 +13,7 @@ from collections.abc import Callable
 import typer
 
 from cli import interrupts
-from cli.lazy import Command, LazyGroup
+from cli.lazy import HELP_OPTIONS, Command, LazyGroup
 from local.base.errors import EXIT_FAILED, EXIT_INTERRUPTED, CommandError, InterruptedByUser, explain
 
 # To add a command, add it here. The help lists the panels and their commands in this order.
@@ -170,13 +170,16 @@ class _RootGroup(LazyGroup):
 app = typer.Typer(name="trizone", no_args_is_help=True, pretty_exceptions_enable=False, rich_markup_mode="rich")
 
 
-@app.callback(cls=_RootGroup)
+@app.callback(cls=_RootGroup, context_settings={"help_option_names": HELP_OPTIONS})
 def _root() -> None:
     """Run, inspect and break a self-hosted DynamoDB that is replicated across three availability zones."""
 
 
 def main() -> None:
     """Run the `trizone` command with the process's arguments."""
+    # An alias instead of an option, for which typer would import pydantic in every command.
+    if sys.argv[1:2] == ["--version"]:
+        sys.argv[1] = "version"
     if sys.argv[1:] == ["version"]:
         from cli.version import version
 

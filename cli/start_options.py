@@ -37,7 +37,8 @@ SeedOption = Annotated[
     typer.Option(
         "--seed",
         metavar="PATH",
-        help="File or directory with tables and items to create at the start. Can be repeated.",
+        help="File or directory with tables and items to create at the start: CloudFormation, SAM, Terraform,"
+        " serverless.yml, a jest-dynamodb or jest-dynalite configuration saved as JSON, and more. Can be repeated.",
         show_default=False,
     ),
 ]

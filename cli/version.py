@@ -12,6 +12,8 @@ import typer
 def version(as_json: Annotated[bool, typer.Option("--json", help="Print the output as JSON.")] = False) -> None:
     """Print the version.
 
+    `trizone --version` does the same.
+
     Example: trizone version
     """
     number = importlib.metadata.version("trizone-server")

@@ -8,6 +8,7 @@ from typing import Any, ClassVar, Literal
 from pydantic import field_validator
 
 from chaos.faults.base import Arena, ChaosFault, FaultState, Steps
+from runtime.spelling import did_you_mean
 
 
 class Mix(ChaosFault):
@@ -34,7 +35,8 @@ class Mix(ChaosFault):
         """Build a fault from one entry of `of`. Raises ValueError if the entry is invalid."""
         type_name = values.get("fault")
         if type_name not in cls.known:
-            raise ValueError(f"unknown fault {type_name!r}; expected one of: {', '.join(cls.known)}")
+            known = did_you_mean(str(type_name), cls.known) or f"; expected one of: {', '.join(cls.known)}"
+            raise ValueError(f"unknown fault {type_name!r}{known}")
         if cls.known[type_name].is_permanent:
             raise ValueError(f"{type_name} changes the cluster permanently, so it cannot be part of a mix")
         return cls.known[type_name].model_validate({**values, "at": 0, "for": 0})

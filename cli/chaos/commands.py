@@ -41,7 +41,7 @@ from cli.completion import completer_for
 from cli.console import PIPE_COLUMNS
 from cli.options import JsonOption
 from cli.safe_interrupt import interrupt
-from local.base.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, CommandError
+from local.base.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, CommandError, unknown_choice
 from local.base.invocation import TRIZONE
 from local.base.text_tables import FittedTable
 from runtime.open_files import raise_open_files
@@ -130,9 +130,7 @@ def run(
     chosen = seed if seed is not None else random.SystemRandom().randrange(SEED_MAX)
     make = _targets(secure=secure).get(against)
     if make is None:
-        raise CommandError(
-            f"unknown target {against!r}", hint=f"use one of: {', '.join(_targets())}", exit_code=EXIT_USAGE
-        )
+        raise unknown_choice(f"unknown target {against!r}", against, _targets())
     _require_supported_target(scenario, what, against)
     scenario = _with_security(scenario, what, against, secure=secure)
     moment = datetime.now(UTC).strftime("%Y%m%d-%H%M%S")
@@ -247,8 +245,7 @@ def _scenario(what: str) -> Scenario:
     try:
         return scenarios.load_file(path)
     except FileNotFoundError:
-        hint = f"use one of: {', '.join(scenarios.names())}"
-        raise CommandError(f"scenario {what!r} not found", hint=hint, exit_code=EXIT_USAGE) from None
+        raise unknown_choice(f"scenario {what!r} not found", what, scenarios.names()) from None
     except OSError as error:
         hint = "pass the name of a built-in scenario or the path of a YAML file"
         raise CommandError(f"{path}: {error.strerror}", hint=hint, exit_code=EXIT_USAGE) from error

@@ -51,7 +51,7 @@ from cli.load.options import (
 from cli.load.progress import LoadDisplay
 from cli.options import DataOption, JsonOption
 from cli.region_option import region_in
-from local.base.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, CommandError, InterruptedByUser
+from local.base.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, CommandError, InterruptedByUser, unknown_choice
 from local.base.invocation import TRIZONE
 from local.base.processes import usable_cores
 from local.base.text_tables import FittedTable
@@ -146,7 +146,7 @@ def run(
     name = f"{chosen_workload.name}-{datetime.now(UTC):%Y%m%d-%H%M%S}-{os.getpid()}"
     folder = report or REPORTS / name
     if via not in VIAS:
-        raise CommandError(f"invalid --via {via!r}", hint=f"use one of: {', '.join(VIAS)}", exit_code=EXIT_USAGE)
+        raise unknown_choice(f"invalid --via {via!r}", via, VIAS)
     plan = LoadPlan(
         workload=chosen_workload,
         table=table or f"load-{name}",

@@ -43,6 +43,11 @@ def unknown_name(kind: str, given: str, known: Collection[str]) -> CommandError:
     return CommandError(text, hint=f"use one of: {', '.join(known)}", exit_code=EXIT_USAGE)
 
 
+def unknown_choice(message: str, given: str, known: Collection[str]) -> CommandError:
+    """The usage error for a built-in name. Its hint has the nearest name, or all names if none is similar."""
+    return usage_error(message, did_you_mean(given, known).removeprefix("; ") or f"use one of: {', '.join(known)}")
+
+
 def failed_start(title: str, status: str, log: Path, last_lines: Sequence[str], free_bytes: int) -> CommandError:
     """Build the error for a process that exited during startup. `free_bytes` is the free space on its log's disk."""
     lines = "".join(f"\n  {line}" for line in last_lines) or "\n  (its log is empty)"

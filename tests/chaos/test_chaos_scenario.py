@@ -59,6 +59,7 @@ def test_a_good_file_loads_with_defaults() -> None:
     ("old", "new", "expected"),
     [
         ("fault: kill", "fault: kil", "mine.yaml:8: faults[0]: unknown fault 'kil'; did you mean kill?"),
+        ("fault: kill", "evry: 1\n    fault: kill", 'mine.yaml:8: faults[0].evry: unknown key; did you mean "every"?'),
         ("fault: kill", "fault: {a: 1}", "mine.yaml:8: faults[0]: unknown fault {'a': 1}"),
         (
             "victim: leader of partition 3",
@@ -79,7 +80,11 @@ def test_a_good_file_loads_with_defaults() -> None:
             "eventual: {each: 0}",
             "mine.yaml:6: workload.eventual.each: must be at least 1, not 0",
         ),
-        ("eventual: {each: 1}", "evntual: {each: 1}", "mine.yaml:6: workload.evntual: unknown key"),
+        (
+            "eventual: {each: 1}",
+            "evntual: {each: 1}",
+            'mine.yaml:6: workload.evntual: unknown key; did you mean "eventual"?',
+        ),
         ("  write_gap_ms: {max: 3000}", "  node_exits: {second: 1}", "mine.yaml:20: expect.node_exits: no fault is"),
         (
             "  write_gap_ms: {max: 3000}",

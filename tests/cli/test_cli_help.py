@@ -103,6 +103,17 @@ def test_a_flag_is_shown_without_a_value(path: str) -> None:
 
 
 @pytest.mark.unit
+@pytest.mark.parametrize("path", ["", "run", "backup", "chaos run"])
+def test_h_is_short_for_help(path: str) -> None:
+    assert run_trizone(*path.split(), "-h") == run_trizone(*path.split(), "--help")
+
+
+@pytest.mark.unit
+def test_version_option_prints_the_same_as_the_command() -> None:
+    assert run_trizone("--version") == run_trizone("version")
+
+
+@pytest.mark.unit
 def test_the_help_of_upgrade_explains_how_to_roll_back() -> None:
     shown = " ".join(run_trizone("upgrade", "--help").out.split())
     assert "you can roll back" in shown

@@ -254,6 +254,25 @@ def test_a_misspelt_name_is_refused_with_the_nearest_one(tmp_path: Path, words: 
     assert (ended.code, expected in ended.err) == (2, True), ended.err
 
 
+@pytest.mark.parametrize(
+    ("words", "nearest"),
+    [
+        ("chaos run kill-leadr", "kill-leader"),
+        ("chaos run kill-leader --against compse", "compose"),
+        ("load run ycsb-a --via htpp", "http"),
+    ],
+)
+def test_misspelt_choice_suggests_the_nearest_instead_of_listing_all(words: str, nearest: str) -> None:
+    ended = run_trizone(*words.split())
+    assert ended.code == 2
+    assert f'did you mean "{nearest}"?' in ended.err
+    assert "one of" not in ended.err
+
+
+def test_choice_that_resembles_none_lists_all() -> None:
+    assert "kill-leader, " in run_trizone("chaos", "run", "qqq").err
+
+
 @pytest.mark.parametrize("words", ["kill us-west1", "logs us-west1/n1"])
 def test_a_misspelt_region_is_not_taken_for_a_process(tmp_path: Path, words: str) -> None:
     ClusterFolder(tmp_path).remember_regions(["us-east-1", "us-west-1"])

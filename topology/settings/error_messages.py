@@ -3,8 +3,23 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
+from typing import Any, get_args
 
 from pydantic_core import ErrorDetails
+
+from runtime.spelling import did_you_mean
+
+
+def unknown_key(model: Any, path: Sequence[str | int]) -> str:
+    """Describe the unknown key at `path` in a pydantic model, with the nearest valid key, or else all of them."""
+    for part in path[:-1]:
+        field = getattr(model, "model_fields", {}).get(part)
+        model = field.annotation if field else model
+        # The section may be optional, or the element of a list or mapping.
+        model = next((inner for inner in get_args(model) if hasattr(inner, "model_fields")), model)
+    keys = [field.alias or name for name, field in getattr(model, "model_fields", {}).items()]
+    return "unknown key" + (did_you_mean(str(path[-1]), keys) or f"; expected one of: {', '.join(keys)}")
 
 
 def reason_of(details: ErrorDetails) -> str:
