@@ -67,7 +67,7 @@ class ConsoleApi:
         self._url = http_url(router.http_host, router.metrics_port, settings.scheme)
         tls, self._credentials = _identity(settings, credentials)
         self._client = HttpClient(self._url, timeout_s, tls=tls, role=ROUTER, idle_max=int(keeps_connection))
-        self._refusals = (400, 401, 403) if tls or self._credentials else (400,)
+        self._refusals = (400, 401, 403, 413) if tls or self._credentials else (400, 413)
         greeting = self._request("GET", "token", None, {})
         if greeting.get("cluster_id") != cluster_id:
             raise NoResponse(f"the admin port of {router.id} is in use by another cluster")

@@ -50,6 +50,7 @@ _IN_PLUGINS: Final = " (trizone_seed_parameters in pytest, seedParameters in Jav
 _SEVERAL_CLUSTERS: Final = "list the regions in trizone_regions or --regions"
 
 RegionName = Annotated[str, StringConstraints(pattern=r"^[a-zA-Z0-9]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?$")]
+AnyRegion = Annotated[str, StringConstraints(max_length=63)]
 LogPosition = Annotated[str, StringConstraints(pattern=POSITION_PATTERN)]
 
 
@@ -211,12 +212,12 @@ class Controller:
 
     # --- faults: each method returns the fault's id, for `heal`, and its target
 
-    def kill(self, *, node: str, region: str | None = None) -> Json:
+    def kill(self, *, node: str, region: AnyRegion | None = None) -> Json:
         key = self._key_of(region)
         self._clusters[key].supervisor.require_member(node)
         return self._inject(node, FaultEffect(cluster=key, killed=frozenset({node})))
 
-    def kill_leader(self, *, region: str | None = None) -> Json:
+    def kill_leader(self, *, region: AnyRegion | None = None) -> Json:
         return self.kill(node=self.leader(region=region)["node"], region=region)
 
     def failover_after_write(self) -> Json:
@@ -244,7 +245,7 @@ class Controller:
             (_, failover), self._failover = self._failover, None
             failover.close()
 
-    def cut_zone(self, *, zone: str, region: str | None = None) -> Json:
+    def cut_zone(self, *, zone: str, region: AnyRegion | None = None) -> Json:
         """Cut a zone's nodes off from all other nodes and from the routers."""
         key = self._key_of(region)
         zones = sorted({node.az for node in self._clusters[key].settings.nodes})
@@ -297,7 +298,7 @@ class Controller:
         left: object = None,
         frozen: object = False,
         index: object = None,
-        region: str | None = None,
+        region: AnyRegion | None = None,
     ) -> Json:
         """Throttle a table in one region, or all tables. With neither argument, throttle every region."""
         throttle, target = (
@@ -339,7 +340,7 @@ class Controller:
             raise CommandError(f"there is no fault {fault} since the last repair", hint=hint, exit_code=EXIT_USAGE)
         return {"target": self._targets[fault]}
 
-    def restart(self, *, node: str | None = None, region: str | None = None) -> None:
+    def restart(self, *, node: str | None = None, region: AnyRegion | None = None) -> None:
         """Restart one process, or all that are down for any reason. Without arguments, this covers every region."""
         for key in list(self._clusters) if node is None and region is None else [self._key_of(region)]:
             cluster = self._clusters[key]
@@ -355,11 +356,11 @@ class Controller:
 
     # --- other requests
 
-    def leader(self, *, region: str | None = None) -> Json:
+    def leader(self, *, region: AnyRegion | None = None) -> Json:
         return {"node": self._clusters[self._key_of(region)].leader()}
 
     def split(
-        self, *, partition: object = None, table: object = None, key: str | None = None, region: str | None = None
+        self, *, partition: object = None, table: object = None, key: str | None = None, region: AnyRegion | None = None
     ) -> Json:
         """Split a partition, and return the id of the new one."""
         if (table is None) != (key is None):

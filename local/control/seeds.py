@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import errno
 import json
 import re
 import shutil
 from base64 import b64decode
 from collections.abc import Mapping, Sequence
 from hashlib import sha256
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 from typing import Final
 
 from local.base.errors import usage_error
@@ -19,6 +20,10 @@ from local.seed.reading import read_source
 from local.seed.remembered import Source
 
 SEEDS_CACHED_MAX: Final = 16
+# Python creates and deletes nested directories by recursion.
+PATH_DEPTH_MAX: Final = 100
+# The other surrogates stand for bytes of a name that is not UTF-8.
+_INVALID_IN_PATH: Final = re.compile(r"[\0\ud800-\udc7f\udd00-\udfff]")
 # Relative file names and their content in Base64, or {"path": the name to load, "files": such a mapping}.
 Upload = dict[str, str | dict[str, str]]
 # Maps a source to the versions of its files and its parsed seed. The oldest entry is evicted first.
@@ -56,7 +61,7 @@ def store(seed: Sequence[str | Upload], directory: Path, *, takes_paths: bool) -
         (directory / "partial").rename(home)
     paths: list[Path] = []
     for number, one in enumerate(seed):
-        paths += [Path(one)] if isinstance(one, str) else [home / str(number) / name for name in uploads[number][0]]
+        paths += [_path(one)] if isinstance(one, str) else [home / str(number) / name for name in uploads[number][0]]
     return Source(tuple(paths), upload=home if uploads else None)
 
 
@@ -71,9 +76,17 @@ def _unpacked(upload: Upload) -> tuple[list[str], dict[str, str]]:
     return sorted({_relative(name).parts[0] for name in files}), files
 
 
-def _relative(name: str) -> PurePosixPath:
-    relative = PurePosixPath(name)
-    if relative.is_absolute() or ".." in relative.parts or not relative.parts or "\0" in name:
+def _path(name: str) -> Path:
+    if _INVALID_IN_PATH.search(name):
+        raise usage_error(f"the seed's path {name!r:.200} has an invalid character", "")
+    if name.count("/") > PATH_DEPTH_MAX:
+        raise usage_error(f"the seed's path {name!r:.200} is too long", f"use at most {PATH_DEPTH_MAX} directories")
+    return Path(name)
+
+
+def _relative(name: str) -> Path:
+    relative = _path(name)
+    if relative.is_absolute() or ".." in relative.parts or not relative.parts:
         raise usage_error(f"the seed's file name {name!r} must be a relative path without ..", "")
     return relative
 
@@ -108,3 +121,7 @@ def _write(upload: Mapping[str, str], directory: Path) -> None:
             raise usage_error(
                 f"cannot store the seed's file {name!r}: {error}", "send its content in Base64"
             ) from error
+        except OSError as error:
+            if error.errno != errno.ENAMETOOLONG:
+                raise
+            raise usage_error(f"the seed's file name {name!r:.200} is too long", "rename the file") from error

@@ -15,6 +15,7 @@ from pathlib import Path
 from queue import SimpleQueue
 from typing import Final
 
+import orjson
 from pydantic import ConfigDict, ValidationError, validate_call
 
 from dynamo.arns import use_account
@@ -67,6 +68,13 @@ def execute(controller: Controller, method: str, arguments: Json) -> Reply:
     if method not in METHODS:
         text = f"unknown method {method!r}{did_you_mean(method, METHODS)}"
         return failure(HTTPStatus.NOT_FOUND, text, f"use one of: {', '.join(METHODS)}")
+    # Python's parser accepts values that the routers' does not, such as integers of over 64 bits. A seed is exempt,
+    # because file names and environment variables need not be UTF-8.
+    for name in sorted(arguments.keys() - {"seed", "seed_parameters"}):
+        try:
+            orjson.dumps(arguments[name])
+        except orjson.JSONEncodeError as error:
+            return failure(HTTPStatus.BAD_REQUEST, f"wrong arguments for {method}: {name}: {str(error).lower()}")
     try:
         controller.reload()
         return HTTPStatus.OK, _checked(method)(controller, **arguments) or {}

@@ -120,10 +120,9 @@ def _table(settings: TableSettings, region: str) -> SeedTable:
 
 
 def _filled(table: SeedTable, items: Items, budget: Budget) -> SeedTable:
-    node = node_of(table.request)
-    collected = TableItems(replace(define(node), table=table), budget)
+    collected = TableItems(replace(define(node_of(table.request)), table=table), budget)
     for item in items.values():
-        collected.add_json(node.holding(orjson.loads(item)))
+        collected.add_json(node_of(orjson.loads(item)))
     return collected.table()
 
 

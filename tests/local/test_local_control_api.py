@@ -23,6 +23,8 @@ from local.control.description import endpoints_of
 from local.control.http import BODY_BYTES_MAX, Application, ControlServer
 from local.control.serving import execute
 from local.data_dir.folder import SHIPPED_CONFIG, read_settings
+from local.reset.layers import TableChange, applied
+from local.seed.model import Seed
 
 pytestmark = pytest.mark.integration
 
@@ -109,6 +111,10 @@ def test_the_lock_is_held_until_its_connection_is_closed(api):
         ("heal", {"self": 1}, 400, "self"),
         ("reset", {"region": "eu west"}, 400, "region: string should match"),
         ("reset", {"seed": "tables.json"}, 400, "seed: input should be a valid list"),
+        ("requests", {"last": 10**30}, 400, "last: integer exceeds"),
+        ("split", {"region": "x" * 70_000}, 400, "region: string should have at most"),
+        ("reset", {"layers": [[{"region": "r", "name": "\ud800"}]]}, 400, "layers: str is not valid"),
+        ("reset", {"layers": json.loads("[" * 400 + "]" * 400)}, 400, "layers: recursion limit"),
     ],
 )
 def test_wrong_arguments_are_named(method, arguments, status, text):
@@ -142,6 +148,31 @@ def test_an_upload_names_no_path_outside_its_directory(tmp_path, seed):
             seeds.store(seed, tmp_path / "seed", takes_paths=False)
         assert raised.value.exit_code == 2
     assert {path.name for path in tmp_path.iterdir()} <= {"seed"}
+
+
+@pytest.mark.parametrize(
+    ("element", "cause"),
+    [
+        ({"x" * 300: ""}, "too long"),
+        ({"\u65e5" * 100: ""}, "too long"),
+        ({"d/" * 1500 + "a.json": ""}, "too long"),
+        ({"path": "\ud800", "files": {"a": ""}}, "invalid character"),
+        ("/a\0", "invalid character"),
+    ],
+)
+def test_impossible_file_name_is_a_usage_error(tmp_path, element, cause):
+    with pytest.raises(CommandError, match=cause) as raised:
+        seeds.store([element], tmp_path, takes_paths=True)
+    assert raised.value.exit_code == 2
+
+
+def test_layer_with_a_malformed_item_is_a_usage_error():
+    request = json.loads((Path(__file__).with_name("seeds") / "create_table.json").read_text())
+    item = {key["AttributeName"]: 1 for key in request["KeySchema"]}
+    change = TableChange(region="r", name=request["TableName"], settings={"request": request}, put=[item])
+    with pytest.raises(CommandError) as raised:
+        applied(Seed(), "r", [[change]])
+    assert raised.value.exit_code == 2
 
 
 def test_the_latest_valid_upload_is_kept_and_an_edited_file_is_read_again(tmp_path):

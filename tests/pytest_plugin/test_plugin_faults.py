@@ -214,6 +214,7 @@ def test_wrong_arguments_name_the_cause_and_break_nothing(trizone_cluster: Clust
         "no two regions have tables": lambda: trizone_cluster.cut_region("us-west-2"),
         "trizone_regions": lambda: trizone_cluster.lose_region("us-east-1"),
         "seconds must be a number from 0.001 to 600, not 5000": lambda: trizone_cluster.stale_reads(5000),
+        r"must be at most(.|\n)*fix the error": lambda: trizone_cluster.throttle("x" * (1 << 20)),
     }
     for message, mistake in mistakes.items():
         with pytest.raises(TrizoneError, match=message):
