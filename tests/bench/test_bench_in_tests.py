@@ -27,6 +27,7 @@ def test_the_report_has_medians_and_the_ratio_of_trizone_to_each_other_column() 
 
 @pytest.mark.rotating("tests/bench", separate=True)
 @pytest.mark.cluster
+@pytest.mark.skipif(not Path("/proc/self/status").exists(), reason="reads memory use from /proc")
 def test_the_suite_is_measured_with_the_memory_of_the_cluster(tmp_path: Path) -> None:
     with StopRequests() as stops:
         figures = in_tests.run_suite(in_tests.Temporary(stops, in_tests.TRIZONE), tmp_path, ["-k", "1000"])

@@ -27,7 +27,8 @@ WAIT_S = 60
 # Prints its environment and then each signal that it gets. SIGTERM ends it with status 7.
 LISTENER = """
 import json, os, signal, subprocess, sys
-daemon = subprocess.run(["sh", "-c", "trap '' TERM; setsid sleep 600 >/dev/null 2>&1 & echo $!"], capture_output=True)
+command = ["sh", "-c", "trap '' TERM; sleep 600 >/dev/null 2>&1 & echo $!"]
+daemon = subprocess.run(command, capture_output=True, start_new_session=True)
 watched = {signal.SIGINT, signal.SIGTERM, signal.SIGUSR1}
 signal.pthread_sigmask(signal.SIG_BLOCK, watched)
 print(json.dumps({**os.environ, "daemon": int(daemon.stdout)}), flush=True)

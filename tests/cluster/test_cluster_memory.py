@@ -48,6 +48,7 @@ def peak_bytes(cluster: LocalCluster) -> dict[str, int]:
     return peaks
 
 
+@pytest.mark.skipif(not Path("/proc/self/status").exists(), reason="reads memory use from /proc")
 def test_items_of_400_kb_at_once_leave_every_process_within_its_memory(cluster: LocalCluster) -> None:
     client = cluster.dynamodb(retries=True)
     keys = [{"pk": {"S": f"k{number}"}} for number in range(ITEMS)]

@@ -83,6 +83,7 @@ def test_boto3_at_the_port_of_the_sdk_is_told_the_right_one_at_once(shared_clust
         client_of(f"http://{router.grpc_address}").put_item(TableName="any", Item={"pk": {"S": "x" * 300_000}})
 
 
+@pytest.mark.skipif(not hasattr(psutil.Process, "rlimit"), reason="needs access to the limits of another process")
 def test_processes_may_open_as_many_connections_as_the_settings_say(shared_cluster: LocalCluster) -> None:
     for name in ("r1", "n1"):
         soft, hard = psutil.Process(shared_cluster.pid(name)).rlimit(psutil.RLIMIT_NOFILE)

@@ -219,6 +219,7 @@ def stop_reasons(cluster: LocalCluster, name: str) -> list[str]:
     return [event["reason"] for event in cluster.log_events(name) if event["event"] == "node_stops"]
 
 
+@pytest.mark.skipif(not hasattr(psutil.Process, "rlimit"), reason="needs access to the limits of another process")
 def test_a_node_whose_files_cannot_grow_stops_and_the_others_go_on(cluster: LocalCluster) -> None:
     process = psutil.Process(cluster.pid("n2"))
     _, hard = process.rlimit(psutil.RLIMIT_FSIZE)

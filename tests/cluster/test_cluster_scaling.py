@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -185,6 +186,10 @@ def test_a_cluster_restarts_after_every_founder_was_replaced(tmp_path: Path) -> 
 
 
 def test_a_node_joins_from_another_address_and_removes_itself(cluster: LocalCluster, tmp_path: Path) -> None:
+    try:
+        socket.create_server(("127.0.0.2", 0)).close()
+    except OSError:
+        pytest.skip("127.0.0.2 is not an address of this machine")
     home, port = tmp_path / "elsewhere", free_http_port(tmp_path / "elsewhere", 2, ports_of([cluster.settings]))
     join = ("node", "add", "--join", cluster.settings.node("n1").address, "--host", "127.0.0.2")
     assert "--new-az" in trizone(home, *join, "--az", "az-x", status=2)

@@ -147,5 +147,10 @@ def test_a_compiler_that_cannot_start_takes_one_line(tmp_path):
 
 
 def test_children_inherit_the_lowest_priority():
-    script = "from runtime.system.processes import lower_priority; import os; lower_priority(); os.system('nice')"
+    script = """
+import subprocess, sys
+from runtime.system.processes import lower_priority
+lower_priority()
+subprocess.run([sys.executable, "-S", "-c", "import os; print(os.nice(0))"])
+"""
     assert run(compiled.ROOT, "-c", script).stdout == "19\n"

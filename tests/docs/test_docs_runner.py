@@ -15,14 +15,14 @@ pytestmark = pytest.mark.integration
     ("block", "said"),
     [
         (
-            "```sh\ntrue\ncat <<END\nfalse\nEND\nls /nowhere\n```",
-            r"page.md:6: exit status 2\n\$ ls /nowhere\n[^$]*No such file",
+            "```sh\ntrue\ncat <<END\nfalse\nEND\ncat /nowhere\n```",
+            r"page.md:6: exit status 1\n\$ cat /nowhere\n[^$]*No such file",
         ),
         ("```sh\necho port 8000\n```\n\n```text\nport 8001\n```", "page.md:2: this is printed:\nport 8000\n"),
         ("```sh\necho 'open\n```", "page.md:2: the last command has no end"),
         ("```sh stays\necho done\n```\n\n```text\nready\n```", "page.md:2: terminal 1 shows\ndone"),
-        # Until it has become `sleep`, the child is a shell.
-        ("```sh\nsleep 1000 &\nuntil grep -q ^sleep /proc/$!/cmdline; do :; done\n```", "left running:\nsleep 1000"),
+        # `read` waits until the child is no longer a shell.
+        ("```sh\nread < <(exec python -uc 'import signal; print(); signal.pause()')\n```", "left running:\n.*pause"),
     ],
     ids=["a command that fails", "other output", "half a command", "a foreground that ends", "something left running"],
 )

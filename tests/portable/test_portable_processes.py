@@ -71,6 +71,7 @@ print(waited.wait(), polled.returncode, own.children(), own.num_fds() - before)
     assert mac.output_of("-c", script) == "0 1 [] 0\n"
 
 
+@pytest.mark.skipif(not hasattr(os, "waitid"), reason="needs os.waitid, which macOS has only from Python 3.13")
 def test_a_process_is_recognized_after_the_clock_is_corrected_and_as_a_zombie(mac):
     script = """
 import os, psutil, subprocess
@@ -103,6 +104,7 @@ with StopRequests() as stops:
     assert mac.output_of("-c", script, str(tmp_path)) == "5\n"
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="init runs only in a Linux container")
 def test_init_passes_on_signals_and_exits_with_the_status_of_its_child():
     script = """
 import signal
