@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import re
+import tomllib
 from pathlib import Path
 
 import pytest
+from packaging.specifiers import SpecifierSet
 
 pytestmark = pytest.mark.unit
 
@@ -33,6 +35,15 @@ def test_the_readme_is_short() -> None:
 def test_no_page_runs_a_command_from_the_environment_of_a_clone() -> None:
     """Its editable install shadows a user's packages, such as `services` and `cli`."""
     assert lines_with(r"^ *(?:\. |source )?\.venv/bin/.*") == []
+
+
+def test_the_readme_selects_a_supported_python() -> None:
+    """The installer's own Python may be too new."""
+    supported = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["requires-python"]
+    readme = (ROOT / "README.md").read_text(encoding="utf-8")
+    assert f"uv tool install --python '{supported}' " in readme
+    (version,) = re.findall(r"pipx install --python python(\S+)", readme)
+    assert version in SpecifierSet(supported)
 
 
 def test_no_page_installs_trizone_by_a_bare_name() -> None:
