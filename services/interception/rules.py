@@ -97,10 +97,9 @@ def parse_rule(members: dict[str, Any]) -> Rule:
 
 def _contradiction(rule: Rule) -> str:
     kind, operation = rule.kind, rule.operation
-    if kind not in KINDS:
-        return f"unknown kind {kind!r}; expected one of {', '.join(KINDS)}"
-    if rule.error not in ERRORS:
-        return f"unknown error {rule.error!r}; expected one of {', '.join(ERRORS)}"
+    for what, given, names in (("kind", kind, KINDS), ("error", rule.error, ERRORS)):
+        if given not in names:
+            return f"unknown {what} {given!r}" + (did_you_mean(given, names) or f"; expected one of {', '.join(names)}")
     for option, kinds in _OPTIONS.items():
         if kind not in kinds and getattr(rule, option) != Rule.model_fields[option].default:
             return f"{option} does not apply to {kind}, only to {', '.join(kinds)}"

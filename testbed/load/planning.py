@@ -8,7 +8,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from local.base.errors import EXIT_USAGE, CommandError
+from local.base.errors import EXIT_USAGE, CommandError, unknown_choice
 from local.base.invocation import TRIZONE
 from local.data_dir.folder import ClusterFolder
 from local.security.credentials import ca_file_of, required_credentials
@@ -27,8 +27,7 @@ def workload_of(what: str) -> Workload:
     try:
         return workload.load_file(path)
     except FileNotFoundError:
-        hint = f"pass the path of a YAML file, or use one of: {', '.join(workload.names())}"
-        raise CommandError(f"workload {what!r} not found", hint=hint, exit_code=EXIT_USAGE) from None
+        raise unknown_choice(f"workload {what!r} not found", what, workload.names()) from None
     except OSError as error:
         hint = "pass the name of a built-in workload or the path of a YAML file"
         raise CommandError(f"{path}: {error.strerror}", hint=hint, exit_code=EXIT_USAGE) from error
@@ -69,7 +68,7 @@ def with_overrides(
     if keys is not None:
         known = Keys.model_json_schema()["properties"]["distribution"]["enum"]
         if keys not in known:
-            raise CommandError(f"invalid --keys {keys!r}", hint=f"use one of: {', '.join(known)}", exit_code=EXIT_USAGE)
+            raise unknown_choice(f"invalid --keys {keys!r}", keys, known)
         steps = found.keys.hot_items_steps if keys == "hotspot" else ()
         changes["keys"] = found.keys.model_copy(update={"distribution": keys, "hot_items_steps": steps})
     if hot_items:

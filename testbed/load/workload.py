@@ -8,9 +8,9 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
-from pydantic import BaseModel, Field, ValidationError
+from pydantic import Field, ValidationError
 
-from topology.settings.error_messages import reason_of
+from topology.settings.error_messages import reason_of, unknown_key
 from topology.settings.values import Section
 from topology.settings.yaml_lines import Document, InvalidFile, Problem, parse
 
@@ -128,24 +128,16 @@ def load(text: str | bytes, source: str) -> Workload:
     except ValidationError as error:
         for details in error.errors(include_url=False):
             path = details["loc"]
-            reasons = {"extra_forbidden": "unknown key" + _known(path), "missing": "required key is missing"}
-            problems.append(Problem(document.line_of(path), path, reasons.get(details["type"]) or reason_of(details)))
+            if details["type"] == "extra_forbidden":
+                reason = unknown_key(Workload, path)
+            else:
+                reason = "required key is missing" if details["type"] == "missing" else reason_of(details)
+            problems.append(Problem(document.line_of(path), path, reason))
     if workload is not None:
         problems += _relations(document, workload)
     if workload is None or problems:
         raise WorkloadError(source, problems)
     return workload
-
-
-def _known(path: tuple[str | int, ...]) -> str:
-    sections: dict[str, type[BaseModel]] = {
-        "keys": Keys,
-        "fields": Fields,
-        "table": TableOptions,
-        "operations": Operations,
-    }
-    section = Workload if len(path) == 1 else sections.get(str(path[0]))
-    return f"; expected one of: {', '.join(section.model_fields)}" if section else ""
 
 
 def _relations(document: Document, workload: Workload) -> list[Problem]:

@@ -260,6 +260,8 @@ def test_a_misspelt_name_is_refused_with_the_nearest_one(tmp_path: Path, words: 
         ("chaos run kill-leadr", "kill-leader"),
         ("chaos run kill-leader --against compse", "compose"),
         ("load run ycsb-a --via htpp", "http"),
+        ("load run ycsb_a", "ycsb-a"),
+        ("load run ycsb-a --keys unifrom", "uniform"),
     ],
 )
 def test_misspelt_choice_suggests_the_nearest_instead_of_listing_all(words: str, nearest: str) -> None:

@@ -61,7 +61,7 @@ def test_the_file_in_the_documentation_loads() -> None:
 @pytest.mark.parametrize(
     ("old", "new", "expected"),
     [
-        ("read: 3", "raed: 3", "mine.yaml:6: operations.raed: unknown key; expected one of: read, update"),
+        ("read: 3", "raed: 3", 'mine.yaml:6: operations.raed: unknown key; did you mean "read"?'),
         ("records: 500", "records: 0", "mine.yaml:2: records: must be at least 1, not 0"),
         ("hotspot,", "hot,", "mine.yaml:4: keys.distribution: 'hot' is not one of"),
         ("items_per_partition: 10", "fields: {bytes: 3}", "mine.yaml:3: fields.bytes: must be at least 16, not 3"),

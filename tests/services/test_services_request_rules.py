@@ -36,6 +36,7 @@ def selected(rule, requests):
     ("rule", "cause"),
     [
         ({}, "kind: field required"),
+        ({"kind": "lost-respons"}, 'did you mean "lost-response"'),
         ({"kind": "slow"}, "unknown kind 'slow'; expected one of lost-response, "),
         ({"kind": "error", "error": "Oops"}, "unknown error 'Oops'; expected one of InternalServerError, "),
         ({"kind": "error", "tabel": "orders"}, "unknown option 'tabel'.*table"),
