@@ -176,6 +176,8 @@ class _Load:
         except CommandError as error:
             hint = "fix the seed or the cluster's settings, then try again" if isinstance(error, Rejected) else ""
             reason = printable(f"{table.origin}: cannot seed the table {table.name!r}: {error}")
+            if isinstance(error, Rejected) and error.code in ("ValidationException", "SerializationException"):
+                raise CommandError(reason, hint=hint, exit_code=error.exit_code) from error
             raise CommandError(reason, hint=hint or error.hint) from error
 
     def _create(self, table: SeedTable) -> bool:

@@ -102,8 +102,9 @@ def test_a_failed_load_is_finished_by_the_next(root: ClusterFolder, regions: Loc
         return {tag["Key"] for page in pages for tag in page["Tags"]}
 
     broken = replace(stock, records=(*stock.records, encode_record({"id": {"N": "1"}})))
-    with pytest.raises(CommandError, match=r"table\.json:1: cannot seed the table 'stock'"):
+    with pytest.raises(CommandError, match=r"table\.json:1: cannot seed the table 'stock'") as raised:
         load_seed(Seed((broken,)), root)
+    assert raised.value.exit_code == 2
     assert INCOMPLETE_TAG in tag_keys()
     assert unfinished_seed(root) == (tmp_path,)
 
