@@ -2,7 +2,7 @@
 
 /** Paths are relative to the project's root. */
 export interface Options {
-  /** Files or directories with the tables and items that each test starts with. */
+  /** Files, directories or scripts with the tables and items that each test starts with. */
   seed?: string | string[];
   /** Values for the parameters and variables of the seed's files. */
   seedParameters?: Record<string, string>;

@@ -2,6 +2,9 @@
 
 const { TrizoneError } = require("./lib/errors.js");
 
+// Compiled `await using` needs this symbol, which Node 20 does not define in sandboxes such as that of jest 29.
+/** @type {any} */ (Symbol).asyncDispose ??= Symbol.for("nodejs.asyncDispose");
+
 /** @returns {InstanceType<typeof import("./lib/session.js").Session>} */
 function session() {
   const current = Reflect.get(globalThis, Symbol.for("trizone-test"));
@@ -26,8 +29,7 @@ async function inject(method, args) {
       if (isFailover) injected.target ||= (await control.call("target", { fault })).target;
     },
     ...(method === "request_fault" && { injections: async () => (await control.call("injections", { fault })).count }),
-    // The fallback is the one that compilers use for `await using` where the symbol is missing.
-    async [Symbol.asyncDispose ?? Symbol.for("Symbol.asyncDispose")]() {
+    async [Symbol.asyncDispose]() {
       await injected.heal();
       if (!isFailover || injected.target) return;
       throw new TrizoneError("failoverAfterWrite() had no effect: no client wrote an item");

@@ -1,7 +1,8 @@
 // The jest environment. Jest loads it once for each worker and outside the sandbox of the test files, so it can own the
 // worker's cluster, and neither fake timers nor hook timeouts apply to it.
 
-const { TestEnvironment } = require("jest-environment-node");
+const node = require("jest-environment-node");
+const { version } = require("jest-environment-node/package.json");
 const { settingsOf } = require("./lib/options.js");
 const { Server } = require("./lib/server.js");
 const { Session } = require("./lib/session.js");
@@ -20,6 +21,7 @@ const withTrizone = (Base) =>
 
     /** @param {any} config @param {unknown} context */
     constructor(config, context) {
+      if (!config.projectConfig) throw new Error("trizone-test/jest needs jest 28 or later");
       const { rootDir, testEnvironmentOptions } = config.projectConfig;
       const entries = Object.entries(testEnvironmentOptions);
       /** @param {boolean} isInherited */
@@ -42,7 +44,9 @@ const withTrizone = (Base) =>
     async handleTestEvent(event, state) {
       const { name, test } = event;
       const fail = (/** @type {Error} */ error) => test.errors.push(error);
-      if (name === "test_started") await this.#session?.beforeTest(test.concurrent).catch(fail);
+      // Only test_started excludes skipped tests, but older versions lack it, and the base may set a test up before it.
+      const start = super.handleTestEvent || parseFloat(version) < 29.7 ? "test_start" : "test_started";
+      if (name === start) await this.#session?.beforeTest(test.concurrent).catch(fail);
       await super.handleTestEvent?.(event, state);
       if (name === "test_done" && test.errors.length) await this.#session?.reportRequests(test.errors);
       if (name === "test_done") await this.#session?.afterTest(test.concurrent).catch(fail);
@@ -59,4 +63,4 @@ const withTrizone = (Base) =>
     }
   };
 
-module.exports = Object.assign(withTrizone(TestEnvironment), { withTrizone });
+module.exports = Object.assign(withTrizone(node.TestEnvironment ?? node), { withTrizone });

@@ -15,22 +15,24 @@ PACKAGE = HERE.parents[1] / "plugins" / "npm"
 
 
 @pytest.fixture(scope="session")
-def node_modules(npm_packages: Callable[[Path], Path], tmp_path_factory: pytest.TempPathFactory) -> Path:
-    installed = npm_packages(HERE) / "node_modules"
-    folder = tmp_path_factory.mktemp("packed") / "node_modules"
-    (folder / "trizone-test").mkdir(parents=True)
-    for entry in installed.iterdir():
-        (folder / entry.name).symlink_to(entry)
-    subprocess.run(
-        ["npm", "pack", "--offline", "--silent", PACKAGE], cwd=folder.parent, check=True, capture_output=True
-    )
-    [archive] = folder.parent.glob("*.tgz")
-    subprocess.run(["tar", "-xzf", archive, "--strip-components=1"], cwd=folder / "trizone-test", check=True)
-    return folder
+def package(npm_packages: Callable[[Path], Path], tmp_path_factory: pytest.TempPathFactory) -> Path:
+    npm_packages(HERE)  # Skips the tests if Node is missing.
+    directory = tmp_path_factory.mktemp("packed")
+    subprocess.run(["npm", "pack", "--offline", "--silent", PACKAGE], cwd=directory, check=True, capture_output=True)
+    [archive] = directory.glob("*.tgz")
+    subprocess.run(["tar", "-xzf", archive], cwd=directory, check=True)
+    return directory / "package"
 
 
 @pytest.fixture
-def project(node_modules: Path, tmp_path: Path) -> Project:
-    shutil.copytree(HERE / "project", tmp_path / "shop")
-    shutil.copytree(node_modules, tmp_path / "shop" / "node_modules", symlinks=True)
+def project(
+    request: pytest.FixtureRequest, package: Path, npm_packages: Callable[[Path], Path], tmp_path: Path
+) -> Project:
+    """With the indirect parameter "oldest", the project has jest 29, vitest 3 and TypeScript 5."""
+    installed = npm_packages(HERE / "oldest" if getattr(request, "param", None) == "oldest" else HERE)
+    modules = tmp_path / "shop" / "node_modules"
+    shutil.copytree(HERE / "project", modules.parent)
+    shutil.copytree(package, modules / "trizone-test")
+    for entry in (installed / "node_modules").iterdir():
+        (modules / entry.name).symlink_to(entry)
     return Project(tmp_path)

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import json
+import re
 import shutil
+import socket
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -37,6 +40,53 @@ def test_workers_take_turns_on_a_running_cluster(project: Project, control_url: 
     assert "5 passed" in project.run(tool, "--maxWorkers=2", "common/", TRIZONE_CONNECT=control_url)
     assert [event[0] for event in project.events() if event[0] in ("start", "end")] == ["start", "end"] * 2
     assert len(set(project.clusters())) == 1
+
+
+@pytest.mark.parametrize("project", ["newest", "oldest"], indirect=True)
+def test_vitest_resets_before_fixtures_and_hooks(project: Project, control_url: str) -> None:
+    assert "2 passed" in project.run(
+        "vitest", "more/fixtures", "--sequence.hooks=parallel", TRIZONE_CONNECT=control_url
+    )
+
+
+def test_jest_resets_before_a_base_environment_and_hooks(project: Project, control_url: str) -> None:
+    assert "1 passed" in project.run("jest", "more/retry", TRIZONE_CONNECT=control_url)
+
+
+@pytest.mark.parametrize(("project", "tool"), [("newest", "vitest"), ("oldest", "jest")], indirect=["project"])
+def test_the_reference_examples_pass_in_typescript(project: Project, control_url: str, tool: str) -> None:
+    reference = (Path(__file__).parents[2] / "docs" / "reference" / "javascript.md").read_text()
+    examples = "".join(re.findall(r"```ts\n(.*?)```", reference, re.DOTALL))
+    (project.path / "examples.test.ts").write_text(f'import {{ balance, pay }} from "./payments";\n{examples}')
+    (project.path / "tables.mjs").write_text('export default (await import("./jest-dynalite-config.js")).default;')
+    tsconfig = {"module": "commonjs", "isolatedModules": True}
+    transform = json.dumps({"ts$": ["ts-jest", {"tsconfig": tsconfig}]})
+    flags = ["--testRegex=test.ts$", f"--transform={transform}"] if tool == "jest" else []
+    output = project.run(tool, "examples.test", *flags, options={"seed": "tables.mjs"}, TRIZONE_CONNECT=control_url)
+    assert "2 passed" in output
+
+
+@pytest.mark.parametrize(
+    ("project", "suite", "configuration"),
+    [
+        ("newest", "dynamodb", {"preset": "trizone-test/jest-dynamodb", "testEnvironment": "node"}),
+        ("newest", "dynalite", {"preset": "trizone-test/jest-dynalite"}),
+        (
+            "oldest",
+            "dynalite",
+            {
+                "testEnvironment": "trizone-test/jest-dynalite/environment",
+                "setupFilesAfterEnv": ["./presets/helpers.cjs"],
+            },
+        ),
+    ],
+    indirect=["project"],
+)
+def test_a_suite_for_another_preset_passes(project: Project, suite: str, configuration: dict[str, object]) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    common = {"testRegex": f"presets/{suite}.test", "testTimeout": 60_000, "transform": {}}
+    project.run("jest", "--config", json.dumps(configuration | common), PORT=str(port))
 
 
 def test_the_types_fit_their_users_and_the_source(project: Project) -> None:

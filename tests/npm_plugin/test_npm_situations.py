@@ -170,6 +170,21 @@ def test_a_wrong_connection_is_explained_without_its_secret(project: Project, se
     assert "AWS_CA_BUNDLE must name" in errors_of(project, [{"connect": url}])[0]
 
 
+def test_a_wrong_seed_script_is_refused_by_name(project: Project, secure: dict[str, str]) -> None:
+    cases = {
+        "cannot store orders.data[0].at (Date)": "[{ at: new Date() }]",
+        "cannot store orders.data[0].sizes[1] (Number)": "[{ sizes: [1, NaN] }]",
+        "orders.data[0].tags must be a non-empty set": "[{ tags: new Set([1, 'a']) }]",
+        "orders.data must be a list of objects": "{ id: 'a' }",
+        "missing is not defined": "missing",
+    }
+    for index, data in enumerate(cases.values()):
+        (project.path / f"{index}.js").write_text(f"exports.tables = [{{ TableName: 'orders', data: {data} }}]")
+    errors = errors_of(project, [{"seed": f"{index}.js"} for index in range(len(cases))], **connecting(secure))
+    for expected, error in zip(cases, errors, strict=True):
+        assert expected in error
+
+
 def test_without_a_seed_a_running_cluster_loads_its_own(project: Project, secure: dict[str, str]) -> None:
     shutil.rmtree(project.path / "seed")
     configuration = {"testEnvironment": "trizone-test/jest", "testRegex": "first.test.cjs$", "testTimeout": 60_000}

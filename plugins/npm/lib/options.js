@@ -76,4 +76,10 @@ function settingsOf(options, root, env) {
   return { root, seed, seedParameters, reset, connect, endpoints, region, needs, flags, caFile };
 }
 
-module.exports = { checkOptions, settingsOf };
+/** Makes a cluster that a preset starts show the same tables in all regions. @param {Options} options */
+function presetOptions(options) {
+  const isRunning = options.connect ?? process.env.TRIZONE_CONNECT;
+  return isRunning ? options : { config: path.join(__dirname, "dynamodb-local.yaml"), ...options };
+}
+
+module.exports = { checkOptions, presetOptions, settingsOf };

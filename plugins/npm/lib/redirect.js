@@ -43,18 +43,19 @@ function trust(ca) {
 }
 
 /**
- * An SDK client keeps the endpoint of its first request, so the port of a replaced cluster must lead to the new one.
- * @param {URL} previous @param {URL} next
+ * Forwards the connections of one address to a router.
+ * @param {{hostname: string, port: string | number}} from @param {URL} next
  */
-async function forward(previous, next) {
+async function forward(from, next) {
   const server = net.createServer({ noDelay: true }, (client) => {
     const router = net.connect({ host: next.hostname, port: Number(next.port), noDelay: true });
     pipeline(client.unref(), router.unref(), client, () => {});
   });
-  await once(server.listen(Number(previous.port), previous.hostname).unref(), "listening").catch((error) => {
-    throw new TrizoneError(`cannot keep the endpoint of the replaced cluster: ${error.message}`);
+  await once(server.listen(Number(from.port), from.hostname).unref(), "listening").catch((error) => {
+    throw new TrizoneError(`cannot serve the cluster on port ${from.port}: ${error.message}`);
   });
   if (forwarders.push(server) > FORWARDERS_MAX) forwarders.shift()?.close();
+  return () => void server.close();
 }
 
 module.exports = { forward, setEnvironment, trust };

@@ -4,6 +4,7 @@ const path = require("node:path");
 const { Control } = require("./control.js");
 const { TrizoneError } = require("./errors.js");
 const { forward, setEnvironment, trust } = require("./redirect.js");
+const { evaluate, isScript } = require("./scripts.js");
 const { checkReport, readSeed } = require("./seed.js");
 
 /**
@@ -36,6 +37,8 @@ class Session {
   #unlock = () => {};
   /** @type {Promise<object[]> | undefined} */
   #upload;
+  /** @type {Record<string, ReturnType<typeof evaluate>>} */
+  #scripts = {};
   #settings;
   #address;
   #environments;
@@ -61,6 +64,23 @@ class Session {
       this.restore();
       throw error;
     }
+  }
+
+  /** Also serves the cluster on a fixed port. @param {number | string} port */
+  async listen(port, host = "localhost") {
+    this.#undo.push(await forward({ hostname: host === "localhost" ? "127.0.0.1" : host, port }, this.#routers()[0]));
+  }
+
+  /** Evaluates a script only once. @param {string} file @param {(file: string) => unknown} [load] */
+  evaluate(file, load) {
+    return (this.#scripts[file] ??= evaluate(file, load));
+  }
+
+  /** Adds a script to the configured seed, and resets. @param {string} file @param {(file: string) => unknown} load */
+  async resetTo(file, load) {
+    await this.evaluate(file, load);
+    this.#settings.seed = [...new Set([this.#settings.seed ?? [], file].flat())];
+    await this.reset();
   }
 
   /** @param {boolean | undefined} isConcurrent */
@@ -118,7 +138,10 @@ class Session {
     const { root, seed: configured, seedParameters, connect } = this.#settings;
     const given = other ?? configured;
     const paths = given === undefined ? undefined : [given].flat().map((file) => path.resolve(root, file));
-    const seed = paths && connect ? await (other ? readSeed(paths) : (this.#upload ??= readSeed(paths))) : paths;
+    const files = paths?.filter((file) => !isScript(file)) ?? [];
+    const sent = connect ? await (other ? readSeed(files) : (this.#upload ??= readSeed(files))) : files;
+    const scripts = await Promise.all(paths?.filter(isScript).map((file) => this.evaluate(file)) ?? []);
+    const seed = paths && [...sent, ...scripts.flatMap((script) => script.seed)];
     const all = other ? parameters : (parameters ?? seedParameters) && { ...seedParameters, ...parameters };
     const report = await this.control.call("reset", { seed, seed_parameters: all, region: this.description.region });
     this.hasFaults = false;
@@ -134,6 +157,7 @@ class Session {
     if (this.#settings.connect || !isBroken) throw error;
     const previous = this.#routers();
     await this.#attach(true);
+    // An SDK client keeps the endpoint of its first request.
     await Promise.all(previous.map((router, index) => forward(router, this.#routers()[index])));
     await this.#load(seed, parameters);
   }

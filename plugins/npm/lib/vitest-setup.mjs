@@ -1,7 +1,7 @@
 // Runs in a vitest worker before each test file is imported.
 
 import { createRequire } from "node:module";
-import { afterAll, afterEach, beforeEach, inject } from "vitest";
+import * as vitest from "vitest";
 
 // Vite must not transform the CommonJS modules, which it would if this package is linked.
 const load = createRequire(import.meta.url);
@@ -9,6 +9,7 @@ const { Control } = /** @type {typeof import("./control.js")} */ (load("./contro
 const { settingsOf } = /** @type {typeof import("./options.js")} */ (load("./options.js"));
 const { Session } = /** @type {typeof import("./session.js")} */ (load("./session.js"));
 
+const { afterAll, afterEach, inject, TestRunner } = vitest;
 const KEY = Symbol.for("trizone-test");
 // Longer than the requests of a hook can take, so that their errors are reported.
 const HOOK_TIMEOUT_MS = 600_000;
@@ -27,7 +28,24 @@ await session.open();
 // The vm pools give each file new globals, but the same `process`.
 for (const holder of [globalThis, process]) Reflect.set(holder, KEY, session);
 
-beforeEach(({ task }) => session.beforeTest(task.concurrent), HOOK_TIMEOUT_MS);
+// Vitest sets up automatic fixtures before it calls any registered hook. So the reset is put directly at the
+// front of the file's hooks, once they have been collected.
+/** @type {any} */
+const suites = TestRunner ?? (await import(/* @vite-ignore */ String("vitest/suite")));
+suites.getCurrentSuite().on("beforeAll", (/** @type {unknown} */ file) => {
+  /** @type {Record<string, ((...args: any[]) => unknown)[]>} */
+  const hooks = (suites.getSuiteHooks ?? suites.getHooks)(file);
+  if (hooks.aroundEach) {
+    hooks.aroundEach.unshift((run, { task }) => session.beforeTest(task.concurrent).then(run));
+    Reflect.set(hooks.aroundEach[0], Symbol.for("VITEST_AROUND_TIMEOUT"), HOOK_TIMEOUT_MS);
+    return;
+  }
+  let reset = Promise.resolve();
+  // With `sequence.hooks: "parallel"`, the other hooks would not wait for the first.
+  const waiting = hooks.beforeEach.map((hook) =>
+    Object.assign((/** @type {unknown[]} */ ...args) => reset.then(() => hook(...args)), hook));
+  hooks.beforeEach = [({ task }) => (reset = session.beforeTest(task.concurrent)), ...waiting];
+});
 afterEach(async ({ task: { concurrent, result } }) => {
   if (result?.state === "fail" && result.errors) await session.reportRequests(result.errors);
   await session.afterTest(concurrent);

@@ -1,0 +1,3 @@
+// Frees the port. The cluster ends with jest's process, so that watch mode can reuse it.
+
+module.exports = async () => Reflect.get(process, Symbol.for("trizone-test/preset"))?.restore();
