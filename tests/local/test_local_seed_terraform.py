@@ -77,6 +77,11 @@ EXPRESSIONS = {
     '[replace("a_b.c", "/[^a-z.]/", ""), replace("a.b", ".", "-"), substr("hello", -3, 2)]': ["ab.c", "a-b", "ll"],
     "[setintersection([3, 1, 2], [2, 3]), setsubtract([3, 1], [3])]": [[2, 3], [1]],
     'jsonencode({ b = "<", a = jsondecode("[1.0]") })': '{"a":[1],"b":"\\u003c"}',
+    "[tolist([]) == [], tomap({}) == {}, toset([1]) == tolist([1]), keys({}) == []]": [False, False, False, True],
+    '[true ? 1 : "a", coalesce(tostring(null), 1), toset([10, 9, "a"])]': ["1", "1", ["10", "9", "a"]],
+    'true ? ["b", "a", "b"] : toset(["c"])': ["a", "b"],
+    "[floor(1 / 3 * 3), (true ? 1 : abs(1)) + 1]": [1, 2],
+    'replace("ab", "/b*/", "-")': "-a-",
 }
 
 
@@ -87,10 +92,11 @@ def test_expressions_have_the_values_that_terraform_gives_them() -> None:
 
 
 def test_work_is_bounded() -> None:
-    doubled = "[1]"
+    doubled = doubled_type = "[1]"
     for _ in range(12):
         doubled = f"[for x in [{doubled}] : [x, x]]"
-    for expression in (doubled, "[for a in range(99) : [for b in range(99) : b if false]]"):
+        doubled_type = f"[for x in {doubled_type} : true ? null : [x, x]]"
+    for expression in (doubled, doubled_type, "[for a in range(99) : [for b in range(99) : b if false]]"):
         with pytest.raises(CommandError, match=r"x\.tf:1: the configuration is too complex"):
             value_of(expression)
     with pytest.raises(CommandError, match="simple regular expressions"):
@@ -204,7 +210,7 @@ def test_variables_have_terraforms_precedence(tmp_path: Path) -> None:
         + 'variable "e" { type = list(string) }\nvariable "unused" {}\nlocals { f = "base" }',
         "override.tf": '# Old line ends\rlocals { f = "override" }',
         "terraform.tfvars": 'b = "file"\nc = "file"',
-        "a.auto.tfvars.json": '{"c": "auto", "d": "auto"}',
+        ".a.auto.tfvars.json": '{"c": "auto", "d": "auto"}',
         "prod.tfvars": 'd = "named"\ne = ["named"]',
         "other.tf": table('"not-named"', label="other"),
     }
@@ -227,6 +233,43 @@ def test_instances_and_references(tmp_path: Path) -> None:
     assert [one.name for one in seed.tables] == ["t-0", "t-1", "t-1-a", "t-1-b", "eu-west-1.000000000000", "default-0f"]
     assert seed.region == "eu-west-1"
     assert "ProvisionedThroughput" not in seed.tables[0].request
+
+
+DISABLED = "lifecycle { enabled = false }"
+LIFECYCLES = {
+    "main.tf": table('try(aws_dynamodb_table.off.name, module.off.name, "fallback")', "lifecycle { enabled = true }")
+    + table('"off"', DISABLED, "off")
+    + f'module "off" {{\nsource = "./off"\n{DISABLED}\n}}\n'
+    + 'resource "aws_dynamodb_table_item" "off" {\ntable_name = "fallback"\nhash_key = "id"\n'
+    + f'item = jsonencode({{ id = {{ S = "a" }} }})\n{DISABLED}\n}}',
+    "override.tf": 'resource "aws_dynamodb_table" "off" {\nlifecycle { prevent_destroy = true }\n}',
+    "off/main.tf": table() + 'output "name" { value = "orders" }',
+}
+
+
+def test_disabled_resources_and_modules_are_null_and_not_created(tmp_path: Path) -> None:
+    assert [(one.name, len(one.records)) for one in seed_of(tmp_path, LIFECYCLES).tables] == [("fallback", 0)]
+
+
+def test_working_directory_is_the_root_module_except_in_an_upload(tmp_path: Path) -> None:
+    files = {"staging/main.tf": table('element(split("/", path.cwd), -1)')}
+    assert names_of(tmp_path, files, "staging") == ["staging"]
+    assert "path.cwd is unknown" in refusal_of(tmp_path, {}, "staging", upload=tmp_path)
+
+
+def test_workspace_is_the_selected_one(tmp_path: Path) -> None:
+    files = {"main.tf": table('"${terraform.workspace}-${tofu.workspace}"'), ".terraform/environment": "dev\n"}
+    assert names_of(tmp_path, files) == ["dev-dev"]
+    assert read_seed([tmp_path], environment={"TF_WORKSPACE": "ci"}).tables[0].name == "ci-ci"
+    assert names_of(tmp_path, {}, **{"terraform.workspace": "qa"}) == ["qa-qa"]
+
+
+@pytest.mark.parametrize(
+    ("tags", "ending"), [("{ a = uuid(), b = null }", "the tag 'a' was skipped"), ("var.a", "the tags were skipped")]
+)
+def test_unknown_tags_cause_a_warning(tmp_path: Path, tags: str, ending: str) -> None:
+    (warning,) = seed_of(tmp_path, {"main.tf": table(more=f"tags = {tags}")}).warnings
+    assert warning.endswith(ending)
 
 
 def test_nothing_outside_the_tables_fails_the_seed(tmp_path: Path) -> None:
@@ -352,6 +395,25 @@ def test_the_registry_module_needs_no_installation(tmp_path: Path) -> None:
 
 
 REFUSALS = {
+    "override.tf:1: overriding a module's lifecycle": LIFECYCLES | {"override.tf": f'module "off" {{\n{DISABLED}\n}}'},
+    "override.tf:1: in a seed, an override of a variable's type": {
+        "main.tf": table("var.a") + 'variable "a" {\ntype = number\ndefault = "0100"\n}',
+        "override.tf": 'variable "a" { type = string }',
+    },
+    "module.a.id: the module 'cloudposse/label/null' is not installed | run `terraform init`, or pass": {
+        "main.tf": table("module.a.id") + 'module "a" { source = "cloudposse/label/null" }'
+    },
+    "[:alnum:] in a regular expression": {"main.tf": table('replace("a_b.c", "/[^[:alnum:]]/", "-")')},
+    "main.tf:2: the function regex is not": {"main.tf": table('can([regex("a", "b")]) ? "yes" : "not"')},
+    "main.tf:2: the function basename is not": {"main.tf": table('(true ? 1 : basename("a")) == 1 ? "yes" : "not"')},
+    "main.tf:3: for_each: expected a map or a set of strings": {"main.tf": table(more='for_each = ["a"]')},
+    "main.tf:4: enabled: it cannot be combined": {"main.tf": table(more=f"count = 1\n{DISABLED}")},
+    "more.tofu:1: a seed cannot read .tofu files": {"main.tf": table(), "more.tofu": table('"more"', label="more")},
+    "v.tofu:1: a seed cannot read .tofu files": {
+        "main.tf": table("local.name"),
+        "v.tf": 'locals { name = "terraform" }',
+        "v.tofu": 'locals { name = "tofu" }',
+    },
     "v.tf:2: the variable 'stage' has no value | pass --seed-parameter stage=VALUE": {
         "main.tf": table('try("a-${var.stage}", "guess")'),
         "v.tf": '\nvariable "stage" {}',

@@ -7,6 +7,7 @@ import os
 import re
 from collections.abc import Collection
 from contextlib import suppress
+from itertools import product
 from pathlib import Path
 from typing import Any, Final
 
@@ -19,7 +20,9 @@ from local.seed.terraform.values import decoded
 from runtime.texts import TextDecodeError, decode
 
 FILE_BYTES_MAX: Final = 1 << 20
-_OVERRIDE: Final = re.compile(r"(?:.*_)?override\.tf(?:\.json)?")
+_ENDINGS: Final = (".tf", ".tf.json", ".tofu", ".tofu.json")
+_TYPED: Final = {"type", "default"}
+_OVERRIDE: Final = re.compile(r"(?:.*_)?override\.(?:tf|tofu)(?:\.json)?")
 _VARIABLE_FILE: Final = re.compile(r"(?:terraform|.*\.auto)\.tfvars(?:\.json)?")
 
 
@@ -58,10 +61,10 @@ class Directory:
         self.broken: dict[Path, tuple[bytes, CommandError]] = {}
         self._inputs = inputs
         try:
-            self._names = sorted(name for name in os.listdir(path) if not name.startswith("."))
+            self._names = sorted(os.listdir(path))
         except OSError as error:
             raise refusal(str(path), f"cannot list the module's files: {error.strerror}", "check the path") from error
-        files = {*named, *(path / name for name in self._names if name.endswith((".tf", ".tf.json")))}
+        files = {*named, *(path / name for name in self._names if name.endswith(_ENDINGS) and name[0] != ".")}
         if len(files) > FILES_MAX:
             raise refusal(str(path), f"a module can have at most {FILES_MAX} files")
         for file in sorted(files, key=lambda file: (is_override(file), file in named, file)):
@@ -70,10 +73,14 @@ class Directory:
                 data = read_bytes(file, inputs)
                 if file.suffix == ".json":
                     raise refusal(f"{file}:1", "Terraform's JSON syntax is not supported in a seed")
-                for block in parse(text_of(data, file), str(file)).blocks:
-                    self._add(block, overrides=is_override(file))
+                # OpenTofu reads NAME.tofu instead of NAME.tf, and Terraform ignores it.
+                if (tofu := file.with_suffix(".tofu")) in files:
+                    raise refusal(f"{tofu}:1", "a seed cannot read .tofu files, or .tf files of the same name")
+                blocks = parse(text_of(data, file), str(file)).blocks
             except CommandError as error:
-                self.broken[file] = data, error
+                self.broken[file], blocks = (data, error), []
+            for block in blocks:
+                self._add(block, overrides=is_override(file))
 
     def _add(self, block: Block, *, overrides: bool) -> None:
         words = (*block.words, block.literal("alias")) if block.words[0] == "provider" else block.words
@@ -81,6 +88,13 @@ class Directory:
             self.locals |= block.arguments
         elif overrides and (base := self.by_words.get(words)):
             replaced = {inner.words[-1] for inner in block.blocks}
+            if words[0] == "module" and "lifecycle" in replaced:
+                raise block.part.error(Unknown, "overriding a module's lifecycle is not supported in a seed")
+            if base.arguments.keys() >= _TYPED and block.arguments.keys() & _TYPED == {"type"}:
+                raise block.part.error(Unknown, "in a seed, an override of a variable's type must also set its default")
+            for old, new in product(base.blocks, block.blocks):
+                if old.words == new.words == ("lifecycle",):
+                    new.arguments.update(old.arguments | new.arguments)
             base.arguments.update(block.arguments)
             base.blocks[:] = [inner for inner in base.blocks if inner.words[-1] not in replaced] + block.blocks
         else:
@@ -97,6 +111,13 @@ class Directory:
         """Return the variable files that Terraform loads automatically, lowest precedence first."""
         names = filter(_VARIABLE_FILE.fullmatch, self._names)
         return [self.path / name for name in sorted(names, key=lambda name: ".auto." in name)]
+
+    def workspace(self) -> str:
+        """Return the workspace that TF_WORKSPACE or `terraform workspace select` has chosen."""
+        name, path = self._inputs.variable("TF_WORKSPACE"), self.path / ".terraform/environment"
+        if not name and self._inputs.reach(path):
+            name = text_of(read_bytes(path, self._inputs), path).strip()
+        return name or "default"
 
     def installed_modules(self) -> dict[str, Path]:
         """Return the directories of the modules that `terraform init` has installed, by module call name."""

@@ -8,32 +8,36 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from decimal import Decimal
+from functools import partial
 from itertools import takewhile
-from textwrap import dedent
 from typing import Any, Final
 
 from local.base.errors import CommandError
+from local.seed.nodes import recast
 from local.seed.terraform import values
 from local.seed.terraform.functions import FUNCTIONS, call, join
 from local.seed.terraform.syntax import Invalid, Part, Unknown, parse
-from local.seed.terraform.values import NUMBERS, Lazy, encoded, flag, known, member, number, text
+from local.seed.terraform.types import Attributes, common_type, convert, equal, like, shape_of, type_of
+from local.seed.terraform.values import Lazy, List, Map, Set, flag, is_null, known, member, number, text
 
 # Evaluating an expression costs one step, as does each element or 64 characters of a computed or compared value.
 STEPS_MAX: Final = 1_000_000
 _ESCAPE: Final = re.compile(r'(?:\\u[0-9a-fA-F]{4}|\\[nrt"\\])+|\\U(00(?:0[0-9a-fA-F]|10)[0-9a-fA-F]{4})')
 _OPERATORS: Final[dict[str, Callable[[Decimal, Decimal], Any]]] = {
-    "+": NUMBERS.add,
-    "-": NUMBERS.subtract,
-    "*": NUMBERS.multiply,
-    "/": NUMBERS.divide,
-    "%": NUMBERS.remainder,
+    "+": partial(values.calculate, operator.add),
+    "-": partial(values.calculate, operator.sub),
+    "*": partial(values.calculate, operator.mul),
+    "/": partial(values.calculate, operator.truediv),
+    "%": values.remainder,
     "<": operator.lt,
     "<=": operator.le,
     ">": operator.gt,
     ">=": operator.ge,
 }
 _SIGNS: Final = (*_OPERATORS, "==", "!=", "&&", "||")
-_PRIMITIVES: Final[dict[str, Callable[[Any], Any]]] = {"string": text, "number": number, "bool": flag}
+_TYPES: Final = {"string": str, "number": Decimal, "bool": bool, "list": List, "set": Set, "map": Map}
+# A key in the scope of the arguments of `try` and `can`. An unknown element may hide an error there, so it is raised.
+_IN_TRY: Final = "try()"
 _WRAPPERS: Final = ("literal_value", "collection_value", "template_expr", "for_expr", "operation")
 
 # The variables of the enclosing loops, and `count` or `each`.
@@ -55,6 +59,7 @@ class Steps:
             if self._left < 0:
                 raise place.error(CommandError, "the configuration is too complex to evaluate")
             waiting += [*one, *one.values()] if isinstance(one, dict) else one if isinstance(one, list) else ()
+            waiting += one[1:] if isinstance(one, tuple) else [one.type] if isinstance(one, values.Typed) else ()
         return value
 
 
@@ -67,7 +72,7 @@ def located(place: Part, subject: str = "") -> Iterator[None]:
         raise place.error(Unknown, "the value is nested too deeply") from error
     except (ValueError, IndexError, ArithmeticError, NotImplementedError) as error:
         reason = "division by zero, or a number out of range" if isinstance(error, ArithmeticError) else error
-        kind = Unknown if isinstance(error, NotImplementedError) else Invalid
+        kind = Unknown if isinstance(error, NotImplementedError | ArithmeticError) else Invalid
         raise place.error(kind, f"{subject or ' '.join(place.text[:60].split())}: {reason}") from error
 
 
@@ -89,7 +94,7 @@ class Evaluator:
         try:
             return self.value(part, scope)
         except Unknown as error:
-            return error
+            return known(error) if _IN_TRY in scope else error
 
     def _chain(self, parts: list[Part], scope: Scope) -> Any:
         if parts[0].kind == "(":
@@ -100,18 +105,31 @@ class Evaluator:
         for at, step in enumerate(steps):
             inner = step.parts[-1]
             if step.kind == "splat":
-                elements = value if isinstance(value, list) else [] if value is None else [value]
+                if is_null(value) and shape_of(type_of(value)) in (list, List, Set):
+                    raise ValueError("a splat cannot be applied to a null list")
+                elements = value if isinstance(value, list) else [] if is_null(value) else [value]
                 # `[*]` applies all remaining steps to each element. `.*` applies only the steps before the first
                 # bracket.
                 rest = inner.parts[1:] + steps[at + 1 :]
                 own = list(takewhile(lambda one: one.text[0] == ".", rest)) if inner.kind == "attr_splat" else rest
                 results = self._steps.take(step, [self._follow(known(one), own, scope) for one in elements])
+                if isinstance(value, List):
+                    inner_type = type_of(results[0]) if results else self._type_after(value.element_type, own, scope)
+                    results = like([value], results, inner_type)
                 return self._follow(results, rest[len(own) :], scope)
             if inner.kind == "new_index":
                 value = member(value, self.value(inner.parts[1], scope), step)
             else:
                 value = member(value, inner.text.lstrip("."), step)
         return value
+
+    def _type_after(self, kind: Any, steps: list[Part], scope: Scope) -> Any:
+        """The type of an attribute of an empty list's elements. Object and tuple types are indexed like values."""
+        with suppress(ValueError, NotImplementedError, Unknown):
+            if not any(step.kind == "splat" for step in steps):
+                return self._follow(kind, steps, scope)
+        unknown = steps[0].error(Unknown, "a seed cannot tell whether an empty list's elements have this attribute")
+        return known(unknown) if _IN_TRY in scope else unknown
 
     def _term(self, part: Part, scope: Scope) -> Any:
         while part.kind in _WRAPPERS:
@@ -127,7 +145,7 @@ class Evaluator:
                 return self._conditional(part, scope)
             case "unary_operation":
                 operand = self._chain(part.parts[1:], scope)
-                return not flag(operand) if part.parts[0].kind == "!" else NUMBERS.minus(number(operand))
+                return not flag(operand) if part.parts[0].kind == "!" else number(operand).copy_negate()
             case "binary_operation":
                 return self._binary(part, scope)
             case "tuple":
@@ -151,21 +169,56 @@ class Evaluator:
         chain = part.each("expression")
         while chain[0].parts[0].kind == "conditional":
             chain[:1] = chain[0].parts[0].each("expression")
-        chosen = (chain[at + 1] for at in range(0, len(chain) - 1, 2) if flag(self.value(chain[at], scope)))
-        return self.value(next(chosen, chain[-1]), scope)
+        return self._choose(chain, scope)
+
+    def _choose(self, chain: list[Part], scope: Scope) -> Any:
+        if len(chain) == 1:
+            return self.value(chain[0], scope)
+        with located(chain[0]):
+            chosen, other = (chain[1:2], chain[2:]) if flag(self.value(chain[0], scope)) else (chain[2:], chain[1:2])
+        result = self._choose(chosen, scope)
+        # The other result is evaluated for its type. Its errors are ignored; a failed lookup or call has no type.
+        try:
+            kind = type_of(self._steps.take(other[0], self._choose(other, scope)))
+        except (Unknown, Invalid) as error:
+            if isinstance(error, Invalid) and not other[1:] and _is_lookup(other[0].parts):
+                return result
+            kind = recast(error, Unknown)
+            if _IN_TRY in scope:
+                raise kind from error
+        with located(chain[0], "the results of the conditional"):
+            kinds = [kind, type_of(self._steps.take(chosen[0], result))]
+            return convert(result, common_type([kind for kind in kinds if kind is not None]))
 
     def _binary(self, part: Part, scope: Scope) -> Any:
         at, sign = next((at, one.kind) for at, one in enumerate(part.parts) if one.kind in _SIGNS)
-        left = self._chain(part.parts[:at], scope)
         if sign in ("&&", "||"):
-            return flag(left if flag(left) == (sign == "||") else self._chain(part.parts[at + 1 :], scope))
-        right = self._chain(part.parts[at + 1 :], scope)
+            return self._logical(part, at, scope)
+        left, right = self._chain(part.parts[:at], scope), self._chain(part.parts[at + 1 :], scope)
         if sign in _OPERATORS:
             return _OPERATORS[sign](number(left), number(right))
-        if left is None or right is None:
-            return (left is right) == (sign == "==")
-        self._steps.take(part, [left, right])
-        return (encoded(left) == encoded(right)) == (sign == "==")
+        if not is_null(left) and not is_null(right):
+            self._steps.take(part, [left, right])
+        return equal(left, right) == (sign == "==")
+
+    def _logical(self, part: Part, at: int, scope: Scope) -> bool:
+        """An operand that decides the result hides the other one's errors, but not its wrong type."""
+        deciding, flags, failure = part.parts[at].kind == "||", [], None
+        for operand in (part.parts[:at], part.parts[at + 1 :]):
+            try:
+                with located(part):
+                    value = self._chain(operand, scope)
+            except (Unknown, Invalid) as error:
+                is_certain = isinstance(error, Invalid) and (_is_lookup(operand) or _is_test(operand[0]))
+                if not is_certain and (deciding not in flags or _IN_TRY in scope):
+                    raise recast(error, Unknown) from error
+                failure = error
+            else:
+                flags.append(None if is_null(value) else flag(value))
+        if deciding in flags:
+            return deciding
+        known(NotImplementedError("an operand is null") if None in flags else failure)
+        return not deciding
 
     def _loop(self, part: Part, scope: Scope) -> Any:
         (intro,), results, is_grouped = part.each("for_intro"), part.each("expression"), bool(part.each("ellipsis"))
@@ -175,6 +228,9 @@ class Evaluator:
             for key, one in values.pairs(self.value(intro.each("expression")[0], scope))
         )
         if conditions := part.each("for_cond"):
+            # Terraform checks a constant condition even if the collection is empty.
+            if not set(names) & set(re.findall(r"[\w-]+", conditions[0].text)):
+                flag(self.value(conditions[0].parts[-1], scope))
             scopes = (inner for inner in scopes if flag(self.value(conditions[0].parts[-1], inner)))
         if len(results) == 1:
             return [self.element(results[0], inner) for inner in scopes]
@@ -187,10 +243,11 @@ class Evaluator:
 
     def _call(self, part: Part, scope: Scope) -> Any:
         name, expressions = part.parts[0].text, _arguments(part)
-        if name in ("try", "can"):
+        is_expanded = any(one.each("ellipsis") for one in part.each("function_arguments"))
+        if not is_expanded and (name == "try" or (name == "can" and len(expressions) == 1)):
             for expression in expressions:
                 with suppress(Invalid):
-                    result = self.value(expression, scope)
+                    result = self.value(expression, {**scope, _IN_TRY: True})
                     return name == "can" or result
             if name == "try":
                 raise ValueError("every argument has an error")
@@ -203,7 +260,7 @@ class Evaluator:
         if name not in FUNCTIONS:
             raise part.error(Unknown, f"the function {name} is not supported in a seed", "use a variable instead")
         arguments = [self.element(one, scope) for one in expressions]
-        if any(one.each("ellipsis") for one in part.each("function_arguments")):
+        if is_expanded:
             arguments += values.sequence(arguments.pop())
         return call(name, arguments if name == "lookup" else self._steps.take(part, arguments))
 
@@ -222,8 +279,12 @@ class Evaluator:
             start, end = source.index(b"\n", start) + 1, source.rindex(b"\n", 0, end) + 1
         edges = [start, *(edge for hole in holes for edge in hole.node.byte_range), end]
         pieces = [source[edges[at] : edges[at + 1]].decode() for at in range(0, len(edges), 2)]
+        if "$$${" in part.text or "%%%{" in part.text:
+            raise NotImplementedError("$$${ and %%%{ are not supported in a seed")
+        if is_heredoc and any(hole.each("strip_marker") for hole in holes):
+            raise NotImplementedError("~ in a heredoc or template file is not supported in a seed")
         if part.parts[0].text == "<<-":
-            pieces = dedent("\0".join(pieces)).split("\0")
+            pieces = _dedented("\0".join(pieces)).split("\0")
         results = [self.value(hole.each("expression")[0], scope) if hole.each("expression") else None for hole in holes]
         if pieces == ["", ""]:
             return results[0]
@@ -234,36 +295,45 @@ class Evaluator:
         pieces = pieces if is_heredoc else [_ESCAPE.sub(_unescaped, piece) for piece in pieces]
         return join("", [one for pair in zip(pieces, [*results, ""], strict=True) for one in pair])
 
-    def converted(self, value: Any, constraint: Part) -> Any:
-        """Convert a value to a variable's type constraint, filling in the defaults of optional attributes."""
-        self._steps.take(constraint)
-        term = constraint.parts[0]
-        kind, arguments = (term.parts[0].text if term.parts else ""), _arguments(term)
-        if kind == "optional" and arguments:
-            is_defaulted = value is None and len(arguments) > 1
-            return self.converted(self.value(arguments[1], {}) if is_defaulted else value, arguments[0])
-        if value is None or isinstance(value, Unknown | Lazy):
-            return value
-        if kind in _PRIMITIVES:
-            return _PRIMITIVES[kind](value)
-        if kind in ("list", "set") and arguments:
-            elements = [self.converted(one, arguments[0]) for one in values.sequence(value)]
-            return values.to_set(elements) if kind == "set" else elements
-        if kind == "map" and arguments:
-            return {key: self.converted(one, arguments[0]) for key, one in values.mapping(value).items()}
-        if kind == "object" and arguments and arguments[0].parts[0].kind == "collection_value":
-            types = {self._key(one, {}): one.parts[-1] for one in arguments[0].parts[0].parts[0].each("object_elem")}
-            given = values.mapping(value)
-            if missing := [
-                key for key, one in types.items() if key not in given and not one.text.startswith("optional")
-            ]:
-                raise ValueError(f"the attribute {missing[0]!r} is required")
-            return {key: self.converted(given.get(key), one) for key, one in types.items()}
-        return value
+    def constraint(self, part: Part) -> Any:
+        """Return the type that a variable's type constraint describes."""
+        self._steps.take(part)
+        term = part.parts[0]
+        name, arguments = (term.parts[0].text if term.parts else ""), _arguments(term)
+        if name in ("list", "set", "map", "optional"):
+            inner = self.constraint(arguments[0]) if arguments else None
+            return inner if name == "optional" else (_TYPES[name], inner)
+        if name not in ("object", "tuple"):
+            return _TYPES.get(name)
+        members = arguments[0].parts[0].parts[0]
+        if name == "tuple":
+            return list(map(self.constraint, members.each("expression")))
+        parts = {self._key(pair, {}): pair.parts[-1] for pair in members.each("object_elem")}
+        kind = Attributes({key: self.constraint(inner) for key, inner in parts.items()})
+        optional = {
+            key: _arguments(inner.parts[0]) for key, inner in parts.items() if inner.text.startswith("optional")
+        }
+        kind.defaults = {
+            key: convert(self.value(given[1], {}), kind[key]) if given[1:] else None for key, given in optional.items()
+        }
+        return kind
+
+
+def _is_lookup(chain: list[Part]) -> bool:
+    return chain[0].kind in ("variable_expr", "function_call") and all(step.kind != "splat" for step in chain)
+
+
+def _is_test(term: Part) -> bool:
+    return term.kind == "operation" and not term.parts[0].each(*"+-*/%")
 
 
 def _arguments(function_call: Part) -> list[Part]:
     return [one for some in function_call.each("function_arguments") for one in some.each("expression")]
+
+
+def _dedented(heredoc: str) -> str:
+    width = min(map(len, re.findall(r"(?m)^[^\S\n]*(?=\S)", heredoc)), default=0)
+    return re.sub(rf"(?m)^.{{{width}}}(?=.*\S)", "", heredoc)
 
 
 def _unescaped(escape: re.Match[str]) -> str:

@@ -21,7 +21,8 @@ from local.seed.terraform import values
 from local.seed.terraform.directories import Directory, VariableFile, read_bytes, text_of
 from local.seed.terraform.expressions import Evaluator, Scope, Steps, located
 from local.seed.terraform.syntax import Block, Invalid, Part, Unknown, parse
-from local.seed.terraform.values import Lazy, known
+from local.seed.terraform.types import convert, type_of
+from local.seed.terraform.values import Lazy, is_null, known
 from runtime.spelling import did_you_mean
 
 MODULE_DEPTH_MAX: Final = 20
@@ -79,9 +80,11 @@ class Module:
         if name == "data":
             return Lazy(lambda kind, _: Lazy(partial(self._reference, ("data", kind))))
         if name == "path":
-            return {"root": ".", "cwd": ".", "module": os.path.relpath(self.directory.path, self.root.directory.path)}
-        if name == "terraform":
-            return {"workspace": self.root.inputs.parameter("terraform.workspace") or "default"}
+            home, cwd = self.root.directory.path, place.error(Unknown, "path.cwd is unknown in an uploaded seed")
+            paths = {"root": ".", "module": os.path.relpath(self.directory.path, home)}
+            return paths | {"cwd": cwd if self.root.inputs.is_upload else os.path.abspath(home)}
+        if name in ("terraform", "tofu"):
+            return {"workspace": self.root.inputs.parameter("terraform.workspace") or self.root.directory.workspace()}
         if name != "module" and "_" not in name:
             raise place.error(Unknown, f"{name} is not defined here")
         return Lazy(partial(self._reference, ("module",) if name == "module" else ("resource", name)))
@@ -97,7 +100,7 @@ class Module:
             self.directory.check_broken_files(name)
         declared = block.arguments if block else {}
         given = self._given(name, block)
-        if not given or (given[0] is None and block and block.literal("nullable") == "false"):
+        if not given or (is_null(given[0]) and block and block.literal("nullable") == "false"):
             if "default" not in declared:
                 reason = f"the variable {name!r} {'has no value' if block else 'is not declared'}"
                 hint = f"set it in {self._call.address}" if self._call else parameter_hint(name)
@@ -106,7 +109,7 @@ class Module:
         if "type" not in declared:
             return given[0]
         with located(declared["type"], f"the variable {name!r}"):
-            return self.evaluator.converted(given[0], declared["type"])
+            return convert(self.root.steps.take(place, given[0]), self.evaluator.constraint(declared["type"]))
 
     def _given(self, name: str, block: Block | None) -> list[Any]:
         """Return [value] if the module call, a parameter, a file or the environment sets a variable, else []."""
@@ -135,7 +138,7 @@ class Module:
         self.root.steps.take(place, objects)
         if "for_each" in block.arguments:
             return objects
-        return list(objects.values()) if "count" in block.arguments else objects[None]
+        return list(objects.values()) if "count" in block.arguments else objects.get(None)
 
     def instances(self, block: Block) -> dict[Any, Instance]:
         """The instances of a resource or module call, by their keys."""
@@ -154,8 +157,17 @@ class Module:
             with located(each, "for_each"):
                 members = self.evaluator.value(each, {})
                 if not isinstance(members, dict):
-                    members = {values.text(one): one for one in values.sequence(members)}
+                    is_set = isinstance(members, values.Set) or isinstance(type_of(members), Exception)
+                    if not is_set or not all(isinstance(known(one), str) for one in values.sequence(members)):
+                        raise ValueError("expected a map or a set of strings")
+                    members = {values.text(one): one for one in members}
             scopes = {key: {"each": {"key": key, "value": one}} for key, one in values.pairs(members)}
+        for inner in block.blocks:
+            if inner.words == ("lifecycle",) and (enabled := inner.arguments.get("enabled")):
+                with located(enabled, "enabled"):
+                    if None not in scopes:
+                        raise ValueError("it cannot be combined with count or for_each")
+                    scopes = scopes if values.flag(self.evaluator.value(enabled, {})) else {}
         return {key: Instance(self, block, scope, key) for key, scope in scopes.items()}
 
     def source_of(self, call: Block) -> Directory | None:
@@ -220,6 +232,12 @@ class Instance:
         directory = self.module.source_of(self.block) if self.block.words[0] == "module" else None
         return Module(self.module.root, directory, self) if directory else None
 
+    def why_unreadable(self) -> tuple[str, str]:
+        """The reason and the hint for a module call whose module is not on this machine."""
+        if local_source(self.module.directory, self.block):
+            return f"the module {self.block.literal('source')!r} is missing", "add its directory to the seed"
+        return f"the module {self.block.literal('source')!r} is not installed", "run `terraform init`"
+
     def argument(self, name: str) -> Any:
         """The value of an argument; None if it is not set."""
         part = self.block.arguments.get(name)
@@ -238,7 +256,7 @@ class Instance:
                 return Instance(self.called, output, {}).argument("value")
             self.called.directory.check_broken_files(name)
             raise ValueError("the module has no such output")
-        if kind[0] != "module" and (value := self.argument(name)) is not None:
+        if kind[0] != "module" and not is_null(value := self.argument(name)):
             return value
         if kind == ("resource", TABLE) or self.block.literal("source").endswith(TABLE_MODULE):
             if (short := name.removeprefix("dynamodb_table_")) in ("id", "arn"):
@@ -252,4 +270,7 @@ class Instance:
             return own_account()
         if kind == ("data", "aws_partition") and name in ("partition", "id"):
             return "aws"
+        if kind[0] == "module":
+            reason, hint = self.why_unreadable()
+            raise place.error(Unknown, f"cannot evaluate {address}: {reason}", f"{hint}, or {parameter_hint(address)}")
         raise place.error(Unknown, f"cannot evaluate {address} without running Terraform", parameter_hint(address))

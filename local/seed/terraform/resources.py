@@ -6,7 +6,7 @@ import json
 import os
 import re
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
@@ -69,7 +69,7 @@ def read_terraform(files: Sequence[SeedFile], inputs: Inputs, tables_max: int) -
         root = Root(directory, variable_files, inputs, steps, around)
         finder.add(Module(root, directory), {str(file) for file in own})
     if not finder.tables and not any(file.directories for file in files):
-        reason = f"the file defines no {TABLE}, or only ones whose count is 0"
+        reason = f"the file defines no {TABLE}, or only ones that are disabled or whose count is 0"
         raise refusal(str(files[0]), reason, "specify the module's directory, or the file that defines the tables")
     return finder.definitions()
 
@@ -95,7 +95,7 @@ class _Finder:
     def add(self, module: Module, files: set[str] | None = None) -> None:
         """Add the tables and items of a module. If `files` is given, only those files are read."""
         for path, (data, error) in module.directory.broken.items():
-            if files is None or str(path) in files or is_override(path):
+            if files is None or str(path) in files or is_override(path) or ".tofu" in path.suffixes:
                 if _TABLE_BLOCK.search(data):
                     raise error
                 self._inputs.warn(f"{error}; the file was skipped")
@@ -121,7 +121,9 @@ class _Finder:
         if source.endswith(TABLE_MODULE) and not module.source_of(block):
             for instance in module.instances(block).values():
                 with located(block.part, "create_table"):
-                    is_created = values.flag(True if (create := instance.argument("create_table")) is None else create)
+                    is_created = values.flag(
+                        True if values.is_null(create := instance.argument("create_table")) else create
+                    )
                 if is_created:
                     self._add_table(instance, _Arguments(instance).of_table_module())
             return
@@ -143,10 +145,8 @@ class _Finder:
             call.module.root.steps.take(block.part, call.called.directory.blocks)
             self.add(call.called)
             return
-        source, is_local = block.literal("source"), local_source(call.module.directory, block)
-        reason = f"the module {source!r} {'is missing' if is_local else 'is not installed'}"
-        hint = "add its directory to the seed" if is_local else "run `terraform init`"
-        if _TABLE_SOURCE.search(source) or "hash_key" in block.arguments:
+        reason, hint = call.why_unreadable()
+        if _TABLE_SOURCE.search(block.literal("source")) or "hash_key" in block.arguments:
             raise block.part.error(CommandError, f"{reason}, so its tables are unknown", hint)
         self._inputs.warn(str(block.part.error(CommandError, f"{reason}; if it has tables, {hint}")))
 
@@ -249,16 +249,26 @@ class _Arguments:
             yield block.blocks[0], {**scope, block.literal("iterator") or block.words[-1]: {"key": key, "value": one}}
 
 
+@contextmanager
+def _skipping(instance: Instance, subject: str) -> Iterator[None]:
+    try:
+        with located(instance.block.part, "tags"):
+            yield
+    except (Unknown, Invalid) as error:
+        instance.module.root.inputs.warn(f"{error}; {subject} skipped")
+
+
 def _tags(instance: Instance) -> dict[str, str]:
     """Return the tags that can be evaluated. Any other tag is skipped instead of failing the table."""
-    tags, evaluate = {}, instance.module.evaluator.element
-    with suppress(Unknown, Invalid, ValueError, NotImplementedError):
+    tags: dict[str, str] = {}
+    evaluate = instance.module.evaluator.element
+    with _skipping(instance, "the tags were"):
         # Terraform 0.11 also accepted a block.
         old = [pair for one in instance.block.blocks if one.words == ("tags",) for pair in one.arguments.items()]
         given = {key: evaluate(part, instance.scope) for key, part in old} or instance.argument("tags")
-        for key, value in values.mapping(given).items():
-            with suppress(Unknown, ValueError, NotImplementedError):
-                tags[key] = values.text(value)
+        for key, value in values.mapping({} if values.is_null(given) else given).items():
+            with _skipping(instance, f"the tag {key!r} was"):
+                tags |= {} if values.is_null(value) else {key: values.text(value)}
     return tags
 
 
@@ -267,4 +277,4 @@ def _as_text(value: Any) -> Any:
         return {key: one if key == "tags" else _as_text(one) for key, one in value.items() if key not in IGNORED}
     if isinstance(value, list):
         return list(map(_as_text, value))
-    return value if isinstance(value, bool | None) else values.text(value)
+    return None if values.is_null(value) else value if isinstance(value, bool) else values.text(value)
