@@ -293,7 +293,14 @@ def test_nothing_outside_the_tables_fails_the_seed(tmp_path: Path) -> None:
     seed = seed_of(tmp_path, files)
     assert [(one.name, len(one.records)) for one in seed.tables] == [("more", 0), ("orders", 1)]
     warnings = "\n".join(seed.warnings)
-    for skipped in ("broken.tf:1", "acme/dynamodb-alarms/aws", "unused: skipped", "policy.json", "build.yml"):
+    for skipped in (
+        "broken.tf:1",
+        "tfvars:1",
+        "acme/dynamodb-alarms/aws",
+        "unused: skipped",
+        "policy.json",
+        "build.yml",
+    ):
         assert skipped in warnings
 
 
@@ -454,3 +461,10 @@ REFUSALS = {
 @pytest.mark.parametrize("message", REFUSALS)
 def test_a_refusal_names_the_file_the_line_and_the_cause(tmp_path: Path, message: str) -> None:
     assert message in refusal_of(tmp_path / "module", REFUSALS[message])
+
+
+@pytest.mark.parametrize("text", ["", "[]", '{"unused": '])
+@pytest.mark.parametrize("name", ["prod.tfvars.json", "terraform.tfvars.json"])
+def test_a_json_variable_file_must_hold_an_object(tmp_path, name, text):
+    paths = ["main.tf", name] if name.startswith("prod") else []
+    assert f"{name}:1: expected a JSON object" in refusal_of(tmp_path, {"main.tf": table(), name: text}, *paths)

@@ -16,7 +16,7 @@ from local.seed.files import FILES_MAX, SeedFile, opened
 from local.seed.inputs import Inputs
 from local.seed.nodes import recast, refusal
 from local.seed.terraform.syntax import Block, Part, Unknown, parse
-from local.seed.terraform.values import decoded
+from local.seed.terraform.values import decoded, mapping
 from runtime.texts import TextDecodeError, decode
 
 FILE_BYTES_MAX: Final = 1 << 20
@@ -137,11 +137,12 @@ class VariableFile:
         self._error: CommandError | None = None
         try:
             text = text_of(self._data, path)
-            self.values = dict(decoded(text)) if path.suffix == ".json" else parse(text, str(path)).arguments
+            self.values = mapping(decoded(text)) if path.suffix == ".json" else parse(text, str(path)).arguments
         except CommandError as error:
             self._error = error
+            inputs.warn(f"{error}; the file was skipped")
         except (ValueError, TypeError, ArithmeticError, RecursionError) as error:
-            self._error = refusal(f"{path}:{getattr(error, 'lineno', 1)}", f"expected a JSON object: {error}")
+            raise refusal(f"{path}:{getattr(error, 'lineno', 1)}", f"expected a JSON object: {error}") from error
 
     def sets(self, name: str) -> bool:
         """Whether the file sets a variable. Raises Unknown if the file cannot be parsed but mentions the name."""
