@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import replace
 from typing import Any
 
+from dynamo.requests.throughput import PAY_PER_REQUEST
 from local.seed.definitions import Definition, define, is_table
 from local.seed.inputs import Inputs
 from local.seed.nodes import Node
@@ -26,5 +27,12 @@ def read_jest_config(config: Node, inputs: Inputs) -> Iterator[Definition]:
             inputs.warn(str(node[name].refuse(f"ignored; CreateTable has no such member{did_you_mean(name, known)}")))
 
     for table in config["tables"].elements():
-        request = table.holding({name: one.value for name, one in table.members().items() if name != "data"})
-        yield replace(define(request, check=warn_of_unknown), items=table["data"].elements())
+        # Unlike DynamoDB, DynamoDB Local ignores the throughput of an on-demand table and its indexes.
+        ignored = ["ProvisionedThroughput"] if table["BillingMode"].value == PAY_PER_REQUEST else []
+        indexes = [_without(index, ignored) for index in table["GlobalSecondaryIndexes"].elements()]
+        request = _without(table, ["data", *ignored]) | {"GlobalSecondaryIndexes": indexes or None}
+        yield replace(define(table.holding(request), check=warn_of_unknown), items=table["data"].elements())
+
+
+def _without(node: Node, names: list[str]) -> dict[str, Any]:
+    return {name: member.value for name, member in node.members().items() if name not in names}

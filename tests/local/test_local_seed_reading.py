@@ -300,6 +300,7 @@ def test_a_jest_configuration_gives_its_tables_and_their_data(tmp_path):
         "KeySchema": [{"AttributeName": "id", "KeyType": "HASH", "KeyTyp": "RANGE"}],
         "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}],
         "BillingMode": "PAY_PER_REQUEST",
+        "ProvisionedThroughput": {"ReadCapacityUnits": 1, "WriteCapacityUnits": 1},
         "data": [{"id": "é", "count": 3}],
     }
     text = json.dumps({"tables": [table], "basePort": 8000})

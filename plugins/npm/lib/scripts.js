@@ -33,12 +33,6 @@ function marshal(value, name) {
   return { M: Object.fromEntries(entries.map(([key, member]) => [key, marshal(member, `${name}.${key}`)])) };
 }
 
-/** Unlike DynamoDB, DynamoDB Local ignores the throughput of an on-demand table and its indexes. @param {any} table */
-function definitionOf({ data, ...table }) {
-  const ignored = table.BillingMode === "PAY_PER_REQUEST" && "ProvisionedThroughput";
-  return JSON.parse(JSON.stringify(table, (name, value) => (name === ignored ? undefined : value)));
-}
-
 /**
  * The configuration that a script exports, and its elements of the `seed` argument of `reset`.
  * @param {string} file @param {(file: string) => unknown} load
@@ -50,7 +44,7 @@ async function evaluate(file, load = require) {
     const config = await resultOf(exported.default ?? exported);
     const listed = await resultOf(config?.tables ?? (config?.basePort && []));
     if (!Array.isArray(listed)) throw new Error("it must export an object with a list named tables");
-    const tables = listed.map(definitionOf);
+    const tables = listed.map(({ data, ...table }) => table);
     const items = listed.filter(({ data }) => data && data.length !== 0).map(({ TableName, data }) => {
       const rows = marshal(data, `${TableName}.data`).L?.map((/** @type {any} */ row) => row.M);
       if (!rows?.every(Boolean)) throw new Error(`${TableName}.data must be a list of objects`);
