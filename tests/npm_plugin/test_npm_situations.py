@@ -211,11 +211,13 @@ def test_both_plugins_upload_the_same_referenced_files(project: Project) -> None
     files = {
         "api/serverless.yml": "service: a\ncustom: ${file(../config/${opt:stage, 'dev'}.yml)}\nkey: ${file(key.pem)}",
         "config/dev.yml": "${file(tables.yml)}",
-        "api/tables.yml": "${file(serverless.yml)}",
+        "api/tables.yml": "${file(serverless.yml)}\nsources: ['./a.json']\nrawsources:\n  - b-${sls:stage}.json",
         "live/main.tf": 'source = "../module"',
         "module/main.tf": 'file("${path.module}/keys.json")',
     }
-    files |= dict.fromkeys(["live/a.auto.tfvars", "module/keys.json"], "")
+    files |= dict.fromkeys(
+        ["live/a.auto.tfvars", "live/main.tofu", "module/keys.json", "api/a.json", "api/b-é.json"], ""
+    )
     for name, content in (files | dict.fromkeys(["api/key.pem", "live/prod.tfvars"], "")).items():
         (project.path / name).parent.mkdir(exist_ok=True)
         (project.path / name).write_text(content)
@@ -235,3 +237,9 @@ def test_an_upload_has_the_files_that_the_server_would_read(project: Project) ->
         .then(([files]) => console.log(Object.keys(files).join("\\n")))"""
     read = {str(file.path.relative_to(project.path)) for file in find_files([project.path / "data"])}
     assert set(project.evaluate(code).split()) == read | {"data/h/cdk.out"}
+
+
+def test_a_script_can_share_a_seed_with_files_that_refer_to_others(project: Project) -> None:
+    (project.path / "serverless.yml").write_text("service: shop\nresources: ${file(tables.yml)}")
+    (project.path / "tables.yml").write_text("Resources: {Notes: {Type: 'AWS::Serverless::SimpleTable'}}")
+    assert errors_of(project, [{"seed": ["serverless.yml", "jest-dynalite-config.js"]}]) == ["accepted"]

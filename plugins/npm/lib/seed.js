@@ -6,11 +6,14 @@ const { TrizoneError } = require("./errors.js");
 
 const ENDING = /\.(json|jsonl|ndjson|yaml|yml|csv|tsv|template|tf)(\.gz|\.zst)?$/i;
 // Other files, such as private keys, are never sent.
-const REFERENCED = /\.(json|ya?ml|tf|tfvars|[cm]?js|ts)$/;
+const REFERENCED = /\.(json|ya?ml|tf|tofu|tfvars|[cm]?js|ts)$/;
 const SERVICE = /^\ufeff?service\s*:|"service"\s*:/m;
 const FILE = /\bfile\(([^()\n]{1,1000})\)/g;
+// The lists of item files in the settings of serverless-dynamodb.
+const SOURCES = /\b(?:raw)?sources"?:\s*(\[[^[\]]*\]|(?:- .*\.json.*\s*)+)/g;
+const JSON_NAME = /(?:\$\{[^{}]*\}|[\p{L}\w./@-]){1,1000}\.json/gu;
 const INNERMOST_VARIABLE = /\$\{[^{}]*\}/;
-const MODULE_FILES = ["*.tf", "*.tf.json", "terraform.tfvars*", "*.auto.tfvars*"];
+const MODULE_FILES = ["*.tf", "*.tf.json", "*.tofu", "terraform.tfvars*", "*.auto.tfvars*"];
 const FILES_MAX = 1000;
 // After Base64 encoding, this reaches the size limit of a request.
 const BYTES_MAX = 48 << 20;
@@ -55,6 +58,7 @@ async function* references(file, content, service) {
     names.push(...MODULE_FILES, ...modules.map((match) => `${match[1]}/*.tf`));
   } else if (service || SERVICE.test(text)) service ||= path.dirname(file);
   else return;
+  if (service) names.push(...(text.match(SOURCES)?.join(" ").match(JSON_NAME) ?? []));
   for (let name of names) {
     while (INNERMOST_VARIABLE.test(name)) name = name.replace(INNERMOST_VARIABLE, "*");
     for (const match of await matches(path.resolve(service || path.dirname(file), name))) {

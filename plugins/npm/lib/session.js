@@ -139,8 +139,10 @@ class Session {
     const given = other ?? configured;
     const paths = given === undefined ? undefined : [given].flat().map((file) => path.resolve(root, file));
     const files = paths?.filter((file) => !isScript(file)) ?? [];
-    const sent = connect ? await (other ? readSeed(files) : (this.#upload ??= readSeed(files))) : files;
     const scripts = await Promise.all(paths?.filter(isScript).map((file) => this.evaluate(file)) ?? []);
+    // A script's tables are uploaded, and the cluster follows no references to local files in a seed with an upload.
+    const isUpload = connect || scripts.length;
+    const sent = isUpload ? await (other ? readSeed(files) : (this.#upload ??= readSeed(files))) : files;
     const seed = paths && [...sent, ...scripts.flatMap((script) => script.seed)];
     const all = other ? parameters : (parameters ?? seedParameters) && { ...seedParameters, ...parameters };
     const report = await this.control.call("reset", { seed, seed_parameters: all, region: this.description.region });

@@ -20,7 +20,7 @@ _SEED_FILE: Final = re.compile(
     r"[^.].*\.(json|jsonl|ndjson|ya?ml|csv|tsv|template|tf)(\.gz|\.zst)?|cdk\.out", re.IGNORECASE
 )
 # Other files, such as private keys, are never sent.
-_REFERENCED_FILE: Final = re.compile(r".*\.(json|ya?ml|tf|tfvars|[cm]?js|ts)")
+_REFERENCED_FILE: Final = re.compile(r".*\.(json|ya?ml|tf|tofu|tfvars|[cm]?js|ts)")
 _SERVICE: Final = re.compile(r"""^\ufeff?service\s*:|"service"\s*:""", re.MULTILINE)
 _FILE: Final = re.compile(r"\bfile\(([^()\n]{1,1000})\)")
 # The lists of item files in the settings of serverless-dynamodb.
@@ -28,7 +28,7 @@ _SOURCES: Final = re.compile(r'\b(?:raw)?sources"?:\s*(\[[^[\]]*\]|(?:- .*\.json
 _JSON_NAME: Final = re.compile(r"(?:\$\{[^{}]*\}|[\w./@-]){1,1000}\.json")
 _LOCAL_MODULE: Final = re.compile(r'\bsource\s*=\s*"(\.\.?/[^"]*)"')
 _INNERMOST_VARIABLE: Final = re.compile(r"\$\{[^{}]*\}")
-_MODULE_FILES: Final = ("${}.tf", "${}.tf.json", "terraform.tfvars${}", "${}.auto.tfvars${}")
+_MODULE_FILES: Final = ("${}.tf", "${}.tf.json", "${}.tofu", "terraform.tfvars${}", "${}.auto.tfvars${}")
 
 
 def uploads_of(paths: Sequence[Path]) -> list[object]:
