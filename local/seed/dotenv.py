@@ -11,13 +11,13 @@ from local.seed.nodes import Node
 # A value may be in single quotes, double quotes or backticks, and can then span lines.
 _ASSIGNMENT: Final = re.compile(
     r"""^[ \t]*(?:export[ \t]+)?([\w.-]+)(?:[ \t]*=|:[ \t])[ \t]*
-    (?:(['"`])((?:\\\2|(?!\2)[\s\S])*)\2(?=[ \t]*(?:[#\r]|$))|([^#\r\n]*))""",
+    (?:(['"`])((?:\\\2|(?!\2)[\s\S])*)\2(?=[ \t]*(?:[#]|$))|([^#\n]*))""",
     re.MULTILINE | re.VERBOSE,
 )
 
 
 def parse_dotenv(text: str) -> dict[str, str]:
-    return {name: quoted or bare.strip() for name, _, quoted, bare in _ASSIGNMENT.findall(text)}
+    return {name: quoted or bare.strip() for name, _, quoted, bare in _ASSIGNMENT.findall(text.replace("\r", "\n"))}
 
 
 def dotenv_orders(version: int | None, use_dotenv: Node, stage: str, exists: Callable[[str], bool]) -> list[list[str]]:

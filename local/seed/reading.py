@@ -223,8 +223,21 @@ class _SeedReader:
         if len(self.tables) >= TABLES_MAX:
             raise refusal(origin, f"a seed can have at most {TABLES_MAX} tables")
         self.tables[name] = TableItems(definition, self._budget)
-        for item in chain(definition.items, *(json_records(SeedFile(path)) for path in definition.item_files)):
-            self.tables[name].add_json(item)
+        for item in definition.items:
+            self._add_defined_item(name, item)
+        try:
+            for path in definition.item_files:
+                for item in chain.from_iterable(map(_items_in, json_records(SeedFile(path)))):
+                    self._add_defined_item(name, item)
+        except CommandError as error:
+            hint = "fix the file, or select categories with --seed-parameter seed=NAME, or none with seed="
+            raise CommandError(str(error), hint=hint, exit_code=error.exit_code) from error
+
+    def _add_defined_item(self, table: str, item: Node) -> None:
+        self.tables[table].add_json(item)
+        # This is how JavaScript saves binary data as JSON. Some tools convert it back, and others do not.
+        if any(isinstance(value, dict) and value.get("type") == "Buffer" for value in item.value.values()):
+            self._inputs.warn(f"{item.file}: a Buffer is stored as a map; for binary data, use DynamoDB JSON")
 
     def _read_item_files(self, files: Sequence[SeedFile]) -> None:
         # A single table takes all item files, unless some file is named after it. Then other names are mistakes.

@@ -8,7 +8,7 @@ from typing import Any
 
 from local.base.errors import CommandError
 from local.seed.definitions import Definition
-from local.seed.files import SCRIPT_ENDINGS
+from local.seed.files import SCRIPT_ENDINGS, SeedFile, Syntax, syntax_of
 from local.seed.inputs import Inputs
 from local.seed.intrinsics import Evaluator
 from local.seed.nodes import Node
@@ -70,7 +70,7 @@ def _add_item_files(tables: list[Definition], settings: Node, variables: Variabl
         return
     if (wanted := inputs.parameter("seed")) is None:
         wanted = at(settings, "start", "seed").value
-    selected = list(seed.value) if wanted in (None, "true", "false", True, False) else str(wanted).split(",")
+    selected = list(seed.value) if wanted in ("true", "false") or not isinstance(wanted, str) else wanted.split(",")
     for name in selected:
         if name and name not in seed.value:
             inputs.warn(f"{seed.where}: there is no seed category {name!r}{did_you_mean(name, seed.value)}")
@@ -98,5 +98,5 @@ def _unreadable(path: Path, inputs: Inputs) -> str:
     if path.suffix in SCRIPT_ENDINGS:
         return "a seed never runs code"
     if inputs.reach(path) and path.is_file():
-        return ""
+        return "it is empty" if syntax_of(SeedFile(path)) is Syntax.EMPTY else ""
     return "it was not uploaded" if inputs.is_upload else "it does not exist"

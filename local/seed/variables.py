@@ -45,8 +45,10 @@ class Variables:
 
     def expanded(self, node: Node) -> Node:
         """Expand the variables in the node, but not in its members or elements. The result may be in another file."""
+        if isinstance(node.value, dict) and any(isinstance(name, Unquoted) for name in node.value):
+            return node.holding({_respelled(node.holding(name)).value: one for name, one in node.value.items()})
         if not (isinstance(node.value, str) and _START.search(node.value)):
-            return _respelled(node) if isinstance(node.value, Unquoted) else node.checked()
+            return _respelled(node.checked())
         if (key := (node.file, node.path, node.value)) not in self._values:
             self._values[key] = self._effort.nested(node, self._interpolated)
         return self._values[key]
@@ -113,7 +115,9 @@ class Variables:
                 raise node.refuse(f"{choice!r} is not a variable", "put a literal fallback in quotes")
             is_last = position == len(choices)
             value = self._read(node, parts, is_last)
-            if value.value is None and (is_last or any(map(_LATE_SOURCE.match, choices[:position]))):
+            if value.value is None and (
+                is_last or self._version == 1 or any(map(_LATE_SOURCE.match, choices[:position]))
+            ):
                 value = self._assumed(node, parts[0])
             if value.value is not None:
                 return value
@@ -211,6 +215,8 @@ def _major_version(allowed: str) -> int | None:
 
 def _respelled(node: Node) -> Node:
     """Spell an unquoted number or date as JavaScript does: `1.10` becomes `1.1`, and `007` becomes `7`."""
+    if not isinstance(node.value, Unquoted):
+        return node
     if re.fullmatch(r"\d{4}-\d\d-\d\d", text := node.text()):
         return node.holding(f"{text}T00:00:00.000Z")
     if not (match := _NUMBER.fullmatch(text)):

@@ -61,7 +61,7 @@ def test_version_4_reads_the_paths_in_use_dotenv_last(tmp_path):
 
 
 @pytest.mark.parametrize(
-    "text", ["A: a", "A=`a`", "export\tA = 'a' # note\r\n", 'A=a\nB="\\"\nA=inside\n"', "A=x\nA=a"]
+    "text", ["A: a", "A=`a`", "export\tA = 'a' # note\r\n", 'A=a\nB="\\"\nA=inside\n"', "A=x\rA=a"]
 )
 def test_dotenv_syntax(tmp_path, text):
     check(service(tmp_path, V3 + DOTENV, "${env:A, 'none'}", {".env": text}), "a")
@@ -156,3 +156,26 @@ def test_item_files_are_uploaded_and_watched(tmp_path):
     (tmp_path / "data/dev.json").write_text('[\n{"name": "a"}]')
     with pytest.raises(CommandError, match=r"dev\.json:2: table 'tt-dev': the item has no key attribute"):
         seeds.seed_in(Source((path,)))
+
+
+def test_unquoted_keys_lose_their_spelling_too(tmp_path):
+    head = "a: 012\nm: {012: a, 1.0: b, '02': c}"
+    check(service(tmp_path, head, "${self:m.${self:a}, 'x'}${self:m.1, 'x'}${self:m.2, 'x'}"), "abx")
+
+
+def test_version_1_always_has_a_stage(tmp_path):
+    check(service(tmp_path, "frameworkVersion: ^1.50.0", "${self:provider.stage, 'x'}"), "dev")
+
+
+@pytest.mark.parametrize(
+    ("text", "warning"), [("", "it is empty"), ('{"id": "a", "b": {"type": "Buffer", "data": [1]}}', "stored as a map")]
+)
+def test_a_doubtful_item_file_causes_a_warning(tmp_path, text, warning):
+    check(service(tmp_path, SOURCES, "dev", DATA | {"data/dev.json": text}), "dev", warning)
+
+
+def test_a_conflict_between_categories_says_how_to_select_one(tmp_path):
+    files = DATA | {"data/raw.json": '{"Items": [{"id": {"S": "a"}, "b": {"S": "b"}}], "Count": 1}'}
+    with pytest.raises(CommandError, match="duplicate key") as caught:
+        read_seed([service(tmp_path, SOURCES, "dev", files)], environment={})
+    assert "seed=NAME" in caught.value.hint

@@ -82,6 +82,10 @@ EXPRESSIONS = {
     'true ? ["b", "a", "b"] : toset(["c"])': ["a", "b"],
     "[floor(1 / 3 * 3), (true ? 1 : abs(1)) + 1]": [1, 2],
     'replace("ab", "/b*/", "-")': "-a-",
+    '[true ? ["b", "a"] : [for x in null : x], true ? ["b", "a"] : [{}.a]]': [["b", "a"], ["b", "a"]],
+    '[try(true ? "a" : "a-${null}", "b"), true ? false : abs(1) > 0]': ["a", False],
+    "[can(tonumber(null) || true), tobool(null) || true]": [False, True],
+    '[upper("București"), lower("Việt"), length("5 €")]': ["BUCUREȘTI", "việt", 3],
 }
 
 
@@ -468,3 +472,13 @@ def test_a_refusal_names_the_file_the_line_and_the_cause(tmp_path: Path, message
 def test_a_json_variable_file_must_hold_an_object(tmp_path, name, text):
     paths = ["main.tf", name] if name.startswith("prod") else []
     assert f"{name}:1: expected a JSON object" in refusal_of(tmp_path, {"main.tf": table(), name: text}, *paths)
+
+
+@pytest.mark.parametrize(("kind", "name"), [("list", "b-a"), ("set", "a-b")])
+def test_an_unused_variable_needs_only_its_type(tmp_path, kind, name):
+    text = table('join("-", true ? ["b", "a"] : var.a)') + f'variable "a" {{ type = {kind}(string) }}'
+    assert names_of(tmp_path, {"main.tf": text}) == [name]
+
+
+def test_a_constant_conditional_in_a_loop_is_evaluated_once():
+    assert value_of("[for at in range(50) : (true ? range(50) : [])[at]]") == list(range(50))

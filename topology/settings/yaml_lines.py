@@ -92,6 +92,10 @@ class Unquoted(str):
     __slots__ = ()
 
 
+def _is_unquoted(node: yaml.Node) -> bool:
+    return getattr(node, "style", None) is None and bool(re.match(r"[-+.]*[0-9]", node.value))
+
+
 def parse(
     source: str | bytes,
     *,
@@ -228,6 +232,8 @@ class _Reader:
                     values["?"] = Flawed(self._document.problems[-1], (self._value(value_node, (*path, "?")),))
                 continue
             key = _join_surrogates(key_node.value)
+            if self._tag_key and _is_unquoted(key_node):
+                key = Unquoted(key)
             here = (*path, key)
             if key in values:
                 first = self._document.lines[here]
@@ -253,7 +259,7 @@ class _Reader:
         if self._tag_key:
             if node.tag.endswith(":bool") and node.value.lower() in ("true", "false"):
                 return str(node.value.lower())
-            if getattr(node, "style", None) is None and re.match(r"[-+.]*[0-9]", node.value):
+            if _is_unquoted(node):
                 return Unquoted(node.value)
         elif not node.tag.startswith("tag:yaml.org,2002:"):
             self._document.problems.append(Problem(line, path, "a value that starts with ! must be in quotes"))

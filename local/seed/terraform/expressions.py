@@ -36,6 +36,7 @@ _OPERATORS: Final[dict[str, Callable[[Decimal, Decimal], Any]]] = {
 }
 _SIGNS: Final = (*_OPERATORS, "==", "!=", "&&", "||")
 _TYPES: Final = {"string": str, "number": Decimal, "bool": bool, "list": List, "set": Set, "map": Map}
+_SIMPLE_TYPE: Final = re.compile(r"(?:(?:list|set|map)\()*(?:string|number|bool)\)*")
 # A key in the scope of the arguments of `try` and `can`. An unknown element may hide an error there, so it is raised.
 _IN_TRY: Final = "try()"
 _WRAPPERS: Final = ("literal_value", "collection_value", "template_expr", "for_expr", "operation")
@@ -83,6 +84,9 @@ class Evaluator:
         self._names = names
         self._read_file = read_file
         self._steps = steps
+        # The type constraints of the module's variables, by names such as `var.size`.
+        self.declared: dict[str, Part] = {}
+        self._conditionals: dict[tuple[object, ...], Any] = {}
 
     def value(self, part: Part, scope: Scope) -> Any:
         self._steps.take(part)
@@ -169,7 +173,12 @@ class Evaluator:
         chain = part.each("expression")
         while chain[0].parts[0].kind == "conditional":
             chain[:1] = chain[0].parts[0].each("expression")
-        return self._choose(chain, scope)
+        if not scope.keys().isdisjoint(re.findall(r"\w[\w-]*", part.text)):
+            return self._choose(chain, scope)
+        # Converting a large result again for each item of a loop would use up the steps.
+        if (key := (part.file, part.line, part.text, _IN_TRY in scope)) not in self._conditionals:
+            self._conditionals[key] = self._choose(chain, scope)
+        return self._conditionals[key]
 
     def _choose(self, chain: list[Part], scope: Scope) -> Any:
         if len(chain) == 1:
@@ -183,12 +192,25 @@ class Evaluator:
         except (Unknown, Invalid) as error:
             if isinstance(error, Invalid) and not other[1:] and _is_lookup(other[0].parts):
                 return result
-            kind = recast(error, Unknown)
-            if _IN_TRY in scope:
+            kind = self._evident_type(other) or recast(error, Unknown)
+            if isinstance(kind, Unknown) and _IN_TRY in scope:
                 raise kind from error
+            # Brackets never make a set, so the result keeps its order.
+            if type(result) is list and not other[1:] and other[0].parts[-1].kind in ("collection_value", "for_expr"):
+                result = List(result).of(kind)
         with located(chain[0], "the results of the conditional"):
             kinds = [kind, type_of(self._steps.take(chosen[0], result))]
             return convert(result, common_type([kind for kind in kinds if kind is not None]))
+
+    def _evident_type(self, chain: list[Part]) -> Any:
+        """The type of a typed variable, a comparison or a text whose value is unknown. Otherwise None."""
+        if chain[1:]:
+            return None
+        if (declared := self.declared.get(chain[0].text)) and re.fullmatch(_SIMPLE_TYPE, declared.text):
+            return self.constraint(declared)
+        term = chain[0].parts[-1]
+        is_text = term.kind == "template_expr" and re.fullmatch(r'"[^$%].*|".*[^}]"', term.text)
+        return bool if _is_test(term) else str if is_text else None
 
     def _binary(self, part: Part, scope: Scope) -> Any:
         at, sign = next((at, one.kind) for at, one in enumerate(part.parts) if one.kind in _SIGNS)
@@ -214,6 +236,8 @@ class Evaluator:
                     raise recast(error, Unknown) from error
                 failure = error
             else:
+                if is_null(value) and known(type_of(value)) not in (None, bool, str):
+                    raise ValueError("expected true or false, got a null of another type")
                 flags.append(None if is_null(value) else flag(value))
         if deciding in flags:
             return deciding

@@ -46,7 +46,8 @@ _AMBIGUOUS_REGEX: Final = re.compile(
 )
 # Characters that may combine with a neighbour, or whose case Go and Python map differently.
 _COMPLEX_TEXT: Final = re.compile(
-    r"[^\t\n -\u012f\u0131-\u0148\u014a-\u017e\u0400-\u045f\u2010-\u2027\u3041-\u3096\u30a0-\u9fff\uac00-\ud7a3]"
+    r"[^\t\n -\u012f\u0131-\u0148\u014a-\u017e\u0400-\u045f\u2010-\u2027\u3041-\u3096\u30a0-\u9fff\uac00-\ud7a3"
+    r"\u01a0\u01a1\u01af\u01b0\u0218-\u021b\u1ea0-\u1ef9\u20a0-\u20bf\u2122]"
 )
 _SPACE: Final = "".join(filter(str.isspace, map(chr, range(0x20, 0x3001)))) + "\t\n\v\f\r"
 

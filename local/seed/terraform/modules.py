@@ -55,6 +55,11 @@ class Module:
         self.root = root
         self.directory = directory
         self.evaluator = Evaluator(Lazy(self._name), self._read_file, root.steps)
+        self.evaluator.declared = {
+            f"var.{words[-1]}": block.arguments["type"]
+            for words, block in directory.by_words.items()
+            if words[0] == "variable" and "type" in block.arguments
+        }
         self.prefix = f"{call.address}." if call else ""
         self.call_names: tuple[str, ...] = (*call.module.call_names, call.block.words[-1]) if call else ()
         self._call = call
