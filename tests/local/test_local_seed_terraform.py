@@ -13,7 +13,7 @@ from local.base.errors import EXIT_USAGE, CommandError
 from local.seed.model import Replicas, Seed
 from local.seed.reading import read_seed
 from local.seed.terraform.expressions import Evaluator, Steps
-from local.seed.terraform.syntax import parse
+from local.seed.terraform.syntax import Unknown, parse
 from local.seed.terraform.values import Lazy, encoded
 
 pytestmark = pytest.mark.unit
@@ -482,3 +482,12 @@ def test_an_unused_variable_needs_only_its_type(tmp_path, kind, name):
 
 def test_a_constant_conditional_in_a_loop_is_evaluated_once():
     assert value_of("[for at in range(50) : (true ? range(50) : [])[at]]") == list(range(50))
+
+
+@pytest.mark.parametrize(
+    "expression",
+    ["[for v in [] : v if [for v in 1 : v]]", 'merge(null, toset(["a"]))', 'setsubtract([tonumber(null)], ["a"])'],
+)
+def test_can_refuses_a_form_whose_validity_is_uncertain(expression):
+    with pytest.raises(Unknown):
+        value_of(f"can({expression})")

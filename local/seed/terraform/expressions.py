@@ -252,6 +252,8 @@ class Evaluator:
             for key, one in values.pairs(self.value(intro.each("expression")[0], scope))
         )
         if conditions := part.each("for_cond"):
+            if conditions[0].parts[-1].parts[-1].kind in ("collection_value", "for_expr"):
+                raise NotImplementedError("the condition must be true or false, not a collection")
             # Terraform checks a constant condition even if the collection is empty.
             if not set(names) & set(re.findall(r"[\w-]+", conditions[0].text)):
                 flag(self.value(conditions[0].parts[-1], scope))

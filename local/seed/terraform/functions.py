@@ -122,11 +122,11 @@ def _ordered(value: Any) -> Any:
 
 
 def _merge(*maps: Any) -> Any:
-    result = {key: one for some in maps if not is_null(some) for key, one in mapping(some).items()}
     kinds = [kind for kind in type_of(list(maps)) if not isinstance(kind, Exception)]
     shapes = set(map(shape_of, kinds))
-    if not shapes <= {None, dict, Map} or (shapes == {dict} and all(map(is_null, maps))):
+    if (any(map(is_null, maps)) and not shapes <= {None, dict, Map}) or (shapes == {dict} and all(map(is_null, maps))):
         raise NotImplementedError("null values of these types cannot be merged in a seed")
+    result = {key: one for some in maps if not is_null(some) for key, one in mapping(some).items()}
     return like(maps, result) if maps and all(kind == kinds[0] for kind in kinds) else result
 
 
@@ -180,6 +180,8 @@ def _slice(values: list[Any], start: int, end: int) -> Any:
 def _combine(operation: Callable[..., set[str]], *lists: Any) -> Any:
     sets = [convert(values, (Set, None)) for values in lists]
     kind = common_type([values.type for values in sets if values or values.element_type]) or (Set, None)
+    if any(is_null(one) for values in sets if values.type != kind for one in values):
+        raise NotImplementedError("sets of different types that contain null cannot be combined in a seed")
     members = [{encoded(one): one for one in convert(values, kind)} for values in sets]
     kept = operation(*map(set, members))
     return convert([some[key] for some in members for key in kept & some.keys()], kind)
