@@ -26,7 +26,8 @@ _MEMTABLES = 6
 _COPIES_IN_FLIGHT = 3
 # A write is copied from the router's frame to the entry, the log and the batch. Responses are copied about as often.
 _COPIES_OF_REQUESTS = 3
-_LOG_BYTES_MIN = MIB // 2
+# With less, one large transaction could make a follower that is catching up start over.
+_LOG_BYTES_MIN = MIB
 _WINDOW_BYTES_MIN = MIB // 4
 
 
@@ -56,9 +57,12 @@ def plan(memory_bytes: int, settings: ClusterSettings, window_bytes: int) -> Mem
     # All logs can grow at once, while a node catches up.
     logs = free * _LOGS_SHARE / RATIO_FOR_PRESENT_MAX
     windows = free * _WINDOWS_SHARE / (followers * _COPIES_IN_FLIGHT)
+    # If the logs' minimum exceeds their share, the store gives up the difference, but keeps a sixth of its own.
+    excess = max(0, groups * _LOG_BYTES_MIN - logs) * RATIO_FOR_PRESENT_MAX
+    for_store = max(free / 6, free - excess / (_MEMTABLES_SHARE + _CACHE_SHARE))
     return MemoryPlan(
-        memtable_bytes=_fitting(storage.memtable_bytes, free * _MEMTABLES_SHARE / _MEMTABLES, MIB),
-        block_cache_bytes=_fitting(storage.block_cache_bytes, free * _CACHE_SHARE, MIB),
+        memtable_bytes=_fitting(storage.memtable_bytes, for_store * _MEMTABLES_SHARE / _MEMTABLES, MIB),
+        block_cache_bytes=_fitting(storage.block_cache_bytes, for_store * _CACHE_SHARE, MIB),
         log_bytes_kept=_fitting(replication.log_bytes_kept, logs / groups, _LOG_BYTES_MIN),
         append_window_bytes=_fitting(window_bytes, windows / groups, _WINDOW_BYTES_MIN),
         logs_bytes=int(logs),

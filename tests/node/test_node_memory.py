@@ -29,7 +29,8 @@ OK, OVERLOADED = data_pb2.OK, data_pb2.OVERLOADED
     ("memory_mib", "partitions"), [(256, 6), (512, 6), (1024, 6), (2048, 6), (4096, 6), (1024, 64), (2048, 64)]
 )
 def test_the_peak_usage_of_the_memory_plan_fits_the_limit(memory_mib: int, partitions: int) -> None:
-    planned = plan(memory_mib * MIB, SETTINGS, WINDOW_BYTES)
+    settings = SETTINGS.model_copy(update={"partitions": SETTINGS.partitions.model_copy(update={"count": partitions})})
+    planned = plan(memory_mib * MIB, settings, WINDOW_BYTES)
     groups = partitions + 1
     initial = ReplicationSettings(
         log_bytes_kept=planned.log_bytes_kept, append_window_bytes=planned.append_window_bytes
@@ -44,6 +45,8 @@ def test_the_peak_usage_of_the_memory_plan_fits_the_limit(memory_mib: int, parti
         + 3 * planned.requests_bytes
     )
     assert busiest <= memory_mib * MIB
+    # One transaction of 4 MB must not cost a follower the entries that it needs to catch up.
+    assert RATIO_FOR_PRESENT_MAX * per_group.log_bytes_kept >= 8 * MIB
 
 
 def test_the_configured_sizes_are_used_if_memory_suffices() -> None:
