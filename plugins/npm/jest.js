@@ -46,7 +46,8 @@ const withTrizone = (Base) =>
       const fail = (/** @type {Error} */ error) => test.errors.push(error);
       // Only test_started excludes skipped tests, but older versions lack it, and the base may set a test up before it.
       const start = super.handleTestEvent || parseFloat(version) < 29.7 ? "test_start" : "test_started";
-      if (name === start) await this.#session?.beforeTest(test.concurrent).catch(fail);
+      const isStarting = name === start && !["skip", "todo"].includes(test.mode);
+      if (isStarting) await this.#session?.beforeTest(test.concurrent).catch(fail);
       await super.handleTestEvent?.(event, state);
       if (name === "test_done" && test.errors.length) await this.#session?.reportRequests(test.errors);
       if (name === "test_done") await this.#session?.afterTest(test.concurrent).catch(fail);
