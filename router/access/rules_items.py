@@ -186,7 +186,8 @@ def _statement_keys(table: TableInfo | None, statement: Statement, request: Json
         # DynamoDB does not normalize a statement's number, so `pk = 10.0` matches "10.0" and not "10".
         (number,) = leading["dynamodb:leadingkeys"]
         written = written_number(statement, request.get("Parameters", []), partition.name, number)
-        leading = dict.fromkeys(leading, (written,))
+        # With an exponent, any key could be made to match a pattern such as "*42", so the key itself is checked too.
+        leading = dict.fromkeys(leading, (written, number) if "e" in written.lower() else (written,))
     return keys | leading
 
 

@@ -227,3 +227,12 @@ def test_a_numeric_deny_covers_every_spelling_of_a_leading_key(bench: Any, writt
     caller = user(allow(), deny(ForAnyValue_NumericEquals={"dynamodb:LeadingKeys": "10"}))
     request = {"Statement": "SELECT * FROM numbered WHERE pk IN [9, ?]", "Parameters": [{"N": written}]}
     assert pages(bench, caller, request) == ["", "AccessDeniedException"]
+
+
+@pytest.mark.parametrize(("pattern", "written"), [("*2", "777700e-2"), ("420*", "420E-1")])
+def test_an_exponent_cannot_make_another_key_match_a_pattern(bench: Any, pattern: str, written: str) -> None:
+    bench.add_table("numbered", "pk N")
+    caller = user(allow(ForAllValues_StringLike={"dynamodb:LeadingKeys": pattern}))
+    for number, expected in (("4202", False), (written, True)):
+        request = {"Statement": "DELETE FROM numbered WHERE pk = ?", "Parameters": [{"N": number}]}
+        assert bool(authorize(bench, caller, "ExecuteStatement", request)) is expected
