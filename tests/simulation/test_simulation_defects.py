@@ -119,7 +119,7 @@ DEFECTS = [
         loads=_INDEXES,
         more=_ONE_STEP,
         found_as="differs from the items",
-        first_seed=6,
+        first_seed=30,
     ),
     Defect(defect=end_backfills_after_the_first_step, loads=_INDEXES, found_as="is filled and differs from the items"),
     Defect(defect=backfilled_while_rows_wait, loads=_INDEXES, found_as="is filled and differs from the items"),
