@@ -21,7 +21,7 @@ from chaos.faults.registry import FAULTS, type_name_of
 from local.settings.region_layout import REGIONS_MAX
 from testbed.harness.settings import settings_text
 from topology.settings.cluster import ClusterSettings, MembershipSettings, SettingsError, load_settings
-from topology.settings.error_messages import reason_of, unknown_key
+from topology.settings.error_messages import model_error_reason
 from topology.settings.functions import must_be
 from topology.settings.regions import REGION_NAME, REGION_NAME_RULE
 from topology.settings.security import SecuritySettings
@@ -441,11 +441,5 @@ def _settings(document: Document, given: dict[str, Any]) -> list[Problem]:
 
 def _problem(document: Document, model: type, details: ErrorDetails, prefix: KeyPath) -> Problem:
     path: KeyPath = (*prefix, *details["loc"])
-    kind = details["type"]
-    if kind == "extra_forbidden":
-        reason = unknown_key(model, details["loc"])
-    elif kind == "missing":
-        reason = "required key is missing"
-    else:
-        reason = reason_of(details).removeprefix("Value error, ")
+    reason = model_error_reason(model, details).removeprefix("Value error, ")
     return Problem(document.line_of(path), path, reason)

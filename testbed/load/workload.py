@@ -10,7 +10,7 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field, ValidationError
 
-from topology.settings.error_messages import reason_of, unknown_key
+from topology.settings.error_messages import model_error_reason
 from topology.settings.values import Section
 from topology.settings.yaml_lines import Document, InvalidFile, Problem, parse
 
@@ -128,11 +128,7 @@ def load(text: str | bytes, source: str) -> Workload:
     except ValidationError as error:
         for details in error.errors(include_url=False):
             path = details["loc"]
-            if details["type"] == "extra_forbidden":
-                reason = unknown_key(Workload, path)
-            else:
-                reason = "required key is missing" if details["type"] == "missing" else reason_of(details)
-            problems.append(Problem(document.line_of(path), path, reason))
+            problems.append(Problem(document.line_of(path), path, model_error_reason(Workload, details)))
     if workload is not None:
         problems += _relations(document, workload)
     if workload is None or problems:

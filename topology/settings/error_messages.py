@@ -11,7 +11,14 @@ from pydantic_core import ErrorDetails
 from runtime.spelling import did_you_mean
 
 
-def unknown_key(model: Any, path: Sequence[str | int]) -> str:
+def model_error_reason(model: type, details: ErrorDetails) -> str:
+    """Like `reason_of`, but also describes a key that `model` does not have or requires."""
+    if details["type"] == "extra_forbidden":
+        return _unknown_key(model, details["loc"])
+    return "required key is missing" if details["type"] == "missing" else reason_of(details)
+
+
+def _unknown_key(model: Any, path: Sequence[str | int]) -> str:
     """Describe the unknown key at `path` in a pydantic model, with the nearest valid key, or else all of them."""
     for part in path[:-1]:
         field = getattr(model, "model_fields", {}).get(part)
