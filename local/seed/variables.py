@@ -23,7 +23,7 @@ DEFAULT_STAGE: Final = "dev"
 # CloudFormation's ${Name} and ${AWS::Region} are not variables.
 _START: Final = re.compile(r"(?<!\\)\$\{(?=\s*(?:[a-z][\w.-]*(?:\(|:(?!:))|\$\{))")
 _TOKEN: Final = re.compile(r"""(?<=[{(,:])\s*(?:'[^']*'|"[^"]*")|[{}(),]""")
-_LITERAL: Final = re.compile(r"""'(.*)'|"(.*)"|(-?[0-9.]+|true|false)""", re.DOTALL)
+_LITERAL: Final = re.compile(r"""'.*'|".*"|(?P<bare>-?[0-9.]+|true|false)""", re.DOTALL)
 _SOURCE: Final = re.compile(r"([\w.-]+)(?:\((.*?)\))?\s*(?::(.*))?", re.DOTALL)
 _NUMBER: Final = re.compile(r"[-+]?(?:(0x[0-9a-fA-F]+|0o[0-7]+|0b[01]+)|(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][-+]?\d+)?)")
 # Version 3 resolves these sources only after it has filled in the provider's defaults.
@@ -59,7 +59,7 @@ class Variables:
         for name in names:
             if isinstance(node.value, list) and name in map(str, range(len(node.value))):
                 node = self.expanded(node.elements()[int(name)])
-            elif isinstance(node.value, list | str if name == "length" else str) and re.fullmatch(r"length|\d+", name):
+            elif _is_javascript_property(node.value, name):
                 raise unresolved(node, f"a variable reads the JavaScript property {name!r} of this value")
             else:
                 node = self.expanded(node[name]) if isinstance(node.value, dict) else node.holding(None)
@@ -107,7 +107,7 @@ class Variables:
             if choice == "null":
                 return node.holding(None)
             if literal := _LITERAL.fullmatch(choice):
-                return self.expanded(node.holding(Unquoted(choice) if literal[3] else choice[1:-1]))
+                return self.expanded(node.holding(Unquoted(choice) if literal["bare"] else choice[1:-1]))
             expanded = self.expanded(node.holding(choice))
             if choice.startswith("${"):
                 return expanded
@@ -115,9 +115,8 @@ class Variables:
                 raise node.refuse(f"{choice!r} is not a variable", "put a literal fallback in quotes")
             is_last = position == len(choices)
             value = self._read(node, parts, is_last)
-            if value.value is None and (
-                is_last or self._version == 1 or any(map(_LATE_SOURCE.match, choices[:position]))
-            ):
+            sees_defaults = self._version == 1 or any(map(_LATE_SOURCE.match, choices[:position]))
+            if value.value is None and (is_last or sees_defaults):
                 value = self._assumed(node, parts[0])
             if value.value is not None:
                 return value
@@ -211,6 +210,13 @@ def _major_version(allowed: str) -> int | None:
         return int(below[1]) - 1
     majors = {int(one) for one in re.findall(r"(?<![\d.])\d\b", allowed)} | ({4} if ">" in allowed else set())
     return max(majors) if len({major >= 4 for major in majors}) == 1 else None
+
+
+def _is_javascript_property(value: object, name: str) -> bool:
+    """Whether `name` is the length of a list or string, or an index into a string."""
+    if name == "length":
+        return isinstance(value, list | str)
+    return isinstance(value, str) and name.isdecimal()
 
 
 def _respelled(node: Node) -> Node:
