@@ -6,12 +6,16 @@ Invariant: every rule expires after `for_s`, so the fault ends even if the proce
 from __future__ import annotations
 
 import secrets
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
+from itertools import product
 from typing import Any
 
 from wire import faults_pb2 as pb
 
 RulesByNode = dict[str, list[pb.FaultRule]]
+_BOTH, _IN, _OUT = pb.FAULT_DIRECTION_BOTH, pb.FAULT_DIRECTION_IN, pb.FAULT_DIRECTION_OUT
+# A direction as seen by the victims, and by the other end.
+_DIRECTIONS = {"both": (_BOTH, _BOTH), "in": (_IN, _OUT), "out": (_OUT, _IN)}
 
 
 def link_rule(*, for_s: float, id: str = "", peer: str = "", router: str = "", **effects: Any) -> pb.FaultRule:
@@ -28,33 +32,32 @@ def machine_rule(*, for_s: float, id: str = "", **effects: Any) -> pb.FaultRule:
     return pb.FaultRule(id=id or secrets.token_hex(4), ttl_ms=round(for_s * 1000), machine=pb.MachineFault(**effects))
 
 
-def az_rules(
-    name: str, *, nodes: Mapping[str, str], routers: Mapping[str, str], for_s: float, latency_ms: int = 0
+def link_rules(
+    victims: Collection[str],
+    others: Collection[str],
+    routers: Collection[str],
+    effects: Mapping[str, Any],
+    *,
+    direction: str = "both",
+    for_s: float,
+    id: str,
+    at_both_ends: bool = False,
 ) -> RulesByNode:
-    """Return each node's rules to isolate AZ `name` or, with `latency_ms`, to delay its traffic with other AZs.
+    """Return each node's rules for the links between `victims` and `others`. Their ids start with `id`.
 
-    `nodes` and `routers` map ids to AZs. Both nodes of a link get a cut, because a node that restarts loses its rules.
-    Only the sending node gets a delay, because two delays would add up. The rule for a link between a node and a router
-    always goes to the node. A router whose AZ is empty is outside every AZ. Raises KeyError for an unknown AZ.
+    Both nodes of a link get a cut, because a node that restarts loses its rules. By default, only the sender gets an
+    effect that would add up, such as a delay. The rule for a link between a node and a router goes to the node.
     """
-    if not name or name not in (*nodes.values(), *routers.values()):
-        raise KeyError(f"there is no AZ {name!r} in this cluster")
-    prefix = f"slow-{name}" if latency_ms else f"az-{name}"
-    effects: dict[str, Any] = {"latency_ms": latency_ms} if latency_ms else {"cut": True}
-    peer_direction = pb.FAULT_DIRECTION_OUT if latency_ms else pb.FAULT_DIRECTION_BOTH
+    at_both_ends = at_both_ends or "cut" in effects or "reset" in effects
     rules: RulesByNode = {}
-    for node, az in nodes.items():
-        is_inside = az == name
-        own = [
-            link_rule(for_s=for_s, id=f"{prefix}-{peer}", peer=peer, direction=peer_direction, **effects)
-            for peer, peer_az in nodes.items()
-            if (peer_az == name) != is_inside
-        ]
-        own += [
-            link_rule(for_s=for_s, id=f"{prefix}-{router}", router=router, **effects)
-            for router, router_az in routers.items()
-            if (router_az == name) != is_inside
-        ]
-        if own:
-            rules[node] = own
+    for near, far, way in zip((victims, others), (others, victims), _DIRECTIONS[direction], strict=True):
+        for node, name in product(near, far):
+            is_sender_only = not at_both_ends and name not in routers
+            if node in routers or (is_sender_only and way == _IN):
+                continue
+            end = {"router" if name in routers else "peer": name}
+            rule = link_rule(
+                for_s=for_s, id=f"{id}-{name}", direction=_OUT if is_sender_only else way, **end, **effects
+            )
+            rules.setdefault(node, []).append(rule)
     return rules

@@ -11,8 +11,9 @@ from typing import Final, Literal
 
 from local.base.errors import EXIT_USAGE, CommandError
 from local.clients.faults import ANY, OUT
+from topology.base.faults import find_fault
 from topology.settings.cluster import REPLICA_DELAY_MS_MAX, ClusterSettings
-from wire.fault_rules import RulesByNode, az_rules, link_rule
+from wire.fault_rules import RulesByNode, link_rule
 
 # The maximum lifetime of a fault rule on a node.
 RULE_S: Final = 600.0
@@ -74,10 +75,10 @@ def rules_of(fault: FaultEffect, settings: ClusterSettings) -> RulesByNode:
     """
     zones = {node.id: node.az for node in settings.nodes}
     rules: RulesByNode = {node: [] for node in zones}
+    isolate, routers = find_fault("isolate"), dict.fromkeys(settings.routing_zones, "")
     for zone in sorted(fault.cut_zones):
-        for node, own in az_rules(
-            zone, nodes=zones, routers=dict.fromkeys(settings.routing_zones, ""), for_s=RULE_S
-        ).items():
+        values = isolate.checked({"victim": zone, "for": RULE_S})
+        for node, own in isolate.rules(values, zones, routers, f"az-{zone}").items():
             rules[node] += own
     if fault.drops_responses:
         for own in rules.values():

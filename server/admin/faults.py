@@ -7,6 +7,7 @@ router supplies only for its own user on its own machine.
 from __future__ import annotations
 
 import hmac
+import secrets
 from collections.abc import Mapping
 from dataclasses import dataclass
 from http import HTTPStatus
@@ -16,15 +17,13 @@ from router.routing.partition_map import PartitionMap
 from server.admin import limits
 from server.admin.nodes import WRONG_TOKEN, send_fault_requests
 from server.admin.replies import Refusal
+from topology.base.faults import InvalidFault as InvalidFault
+from topology.base.faults import find_fault
 from topology.settings.cluster import ClusterSettings
 from wire import faults_pb2 as pb
 from wire.catalog_pb2 import Catalog
-from wire.fault_rules import RulesByNode, az_rules, machine_rule
+from wire.fault_rules import RulesByNode
 from wire.tls import Certificates
-
-
-class InvalidFault(ValueError):
-    """A fault request is invalid. The message gives the reason."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,22 +54,24 @@ def fault_targets_of(settings: ClusterSettings, routing: PartitionMap | None, la
 
 def rules_for(request: Mapping[str, Any], targets: FaultTargets) -> RulesByNode:
     """Return the rules to send to each node for a fault request. Raises InvalidFault."""
-    action, target = request.get("action"), str(request.get("target", ""))
-    if action in ("kill", "pause") and target not in targets.nodes:
-        raise InvalidFault(f"node {target!r} does not exist in this cluster")
-    if action == "kill":
-        return {target: [machine_rule(for_s=1.0, kill=True)]}
-    if action == "pause":
-        for_s = _number(request, "seconds", limits.PAUSE_S_MAX)
-        return {target: [machine_rule(for_s=for_s, pause_ms=round(for_s * 1000))]}
-    if action not in ("cut", "delay"):
-        raise InvalidFault(f"unknown action {action!r}; expected kill, pause, cut, delay or heal")
-    latency_ms = round(_number(request, "ms", limits.DELAY_MS_MAX)) if action == "delay" else 0
-    for_s = _number(request, "seconds", limits.FAULT_S_MAX)
-    try:
-        return az_rules(target, nodes=targets.nodes, routers=targets.routers, for_s=for_s, latency_ms=latency_ms)
-    except KeyError as error:
-        raise InvalidFault(error.args[0]) from error
+    given, rule_id = (dict(request), "") if "action" not in request else _from_action(request)
+    fault = find_fault(given.pop("fault", None))
+    if fault.victims == "requests":
+        raise InvalidFault("each router has its own faults for requests; use `trizone fault request`")
+    return fault.rules(fault.checked(given), targets.nodes, targets.routers, rule_id or secrets.token_hex(4))
+
+
+def _from_action(request: Mapping[str, Any]) -> tuple[dict[str, Any], str]:
+    """Translate the older form of a request. Also returns a rule id, so that a repeated AZ fault replaces itself."""
+    action, target = request["action"], str(request.get("target", ""))
+    if action not in ("kill", "pause", "cut", "delay"):
+        raise InvalidFault(f"unknown action {action!r}; expected kill, pause, cut, delay or heal, or else `fault`")
+    given = {"fault": "isolate" if action == "cut" else action, "victim": target}
+    if action == "delay":
+        given["ms"] = round(_number(request, "ms", limits.DELAY_MS_MAX))
+    if action != "kill":
+        given["for"] = _number(request, "seconds", limits.PAUSE_S_MAX if action == "pause" else limits.FAULT_S_MAX)
+    return given, {"cut": f"az-{target}", "delay": f"slow-{target}"}.get(action, "")
 
 
 def _number(request: Mapping[str, Any], name: str, maximum: float) -> float:
