@@ -61,6 +61,8 @@ class ReplicaParts:
     monotonic: Callable[[], float]
     randomness: random.Random
     settings: ReplicationSettings
+    # The time for replication.events, if it is not `monotonic`.
+    event_time: Callable[[], float] | None = None
 
     def use_settings(self, settings: ReplicationSettings) -> None:
         """Replace the settings. Only the sizes of the log and of the append window may differ."""

@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from itertools import combinations
 
+from runtime.plurals import listed
 from topology.base.quorum import is_quorum
 from wire import replication_pb2
 
@@ -64,6 +65,10 @@ class Membership:
     @property
     def members(self) -> tuple[str, ...]:
         return tuple(sorted(self.voters + self.learners))
+
+    def describe(self) -> str:
+        pair = f" ({listed(self.pair)} share one vote)" if self.pair else ""
+        return f"{listed(self.voters)} vote{pair}" + "".join(f", and {one} is a learner" for one in self.learners)
 
     def is_quorum(self, nodes: Iterable[str]) -> bool:
         return is_quorum(nodes, self.voters, self.pair)

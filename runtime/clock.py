@@ -7,6 +7,7 @@ virtual time. tests/tidy lists the tools that may call `time` directly.
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 from functools import partial
 from typing import Protocol
 
@@ -71,6 +72,11 @@ class SkewedClock:
 
     def wall_ms(self) -> int:
         return self._clock.wall_ms() + self._offset_ms
+
+
+def event_clock(clock: Clock) -> Callable[[], float]:
+    """Return a time by which the events of different processes can be ordered: precise, and free of injected skew."""
+    return time.time if isinstance(clock, SystemClock | SkewedClock) else clock.monotonic
 
 
 def block_thread(seconds: float) -> None:

@@ -746,6 +746,67 @@ class ReplicaStatus(_message.Message):
     pair: _containers.RepeatedScalarFieldContainer[str]
     def __init__(self, partition: _Optional[int] = ..., role: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., last_index: _Optional[int] = ..., first_index: _Optional[int] = ..., match_index: _Optional[_Mapping[str, int]] = ..., index_backlog_records: _Optional[int] = ..., index_lag_ms: _Optional[int] = ..., voters: _Optional[_Iterable[str]] = ..., learners: _Optional[_Iterable[str]] = ..., target_replicas: _Optional[_Iterable[str]] = ..., missing_since_ms: _Optional[int] = ..., history_bytes: _Optional[int] = ..., history_bytes_max: _Optional[int] = ..., stream_bytes: _Optional[_Mapping[str, int]] = ..., stream_read_ago_ms: _Optional[_Mapping[str, int]] = ..., copies: _Optional[_Iterable[_Union[CopyProgress, _Mapping]]] = ..., written_index: _Optional[int] = ..., size_bytes: _Optional[int] = ..., operations_per_s: _Optional[float] = ..., cpu_percent: _Optional[float] = ..., pair: _Optional[_Iterable[str]] = ...) -> None: ...
 
+class RaftRequest(_message.Message):
+    __slots__ = ("partitions", "since_s")
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    SINCE_S_FIELD_NUMBER: _ClassVar[int]
+    partitions: _containers.RepeatedScalarFieldContainer[int]
+    since_s: float
+    def __init__(self, partitions: _Optional[_Iterable[int]] = ..., since_s: _Optional[float] = ...) -> None: ...
+
+class RaftEvent(_message.Message):
+    __slots__ = ("at_s", "kind", "term", "text", "count")
+    AT_S_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    TERM_FIELD_NUMBER: _ClassVar[int]
+    TEXT_FIELD_NUMBER: _ClassVar[int]
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    at_s: float
+    kind: str
+    term: int
+    text: str
+    count: int
+    def __init__(self, at_s: _Optional[float] = ..., kind: _Optional[str] = ..., term: _Optional[int] = ..., text: _Optional[str] = ..., count: _Optional[int] = ...) -> None: ...
+
+class RaftState(_message.Message):
+    __slots__ = ("partition", "role", "term", "voted_for", "commit_index", "last_index", "term_starts", "events")
+    class TermStartsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: int
+        value: int
+        def __init__(self, key: _Optional[int] = ..., value: _Optional[int] = ...) -> None: ...
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    ROLE_FIELD_NUMBER: _ClassVar[int]
+    TERM_FIELD_NUMBER: _ClassVar[int]
+    VOTED_FOR_FIELD_NUMBER: _ClassVar[int]
+    COMMIT_INDEX_FIELD_NUMBER: _ClassVar[int]
+    LAST_INDEX_FIELD_NUMBER: _ClassVar[int]
+    TERM_STARTS_FIELD_NUMBER: _ClassVar[int]
+    EVENTS_FIELD_NUMBER: _ClassVar[int]
+    partition: int
+    role: str
+    term: int
+    voted_for: str
+    commit_index: int
+    last_index: int
+    term_starts: _containers.ScalarMap[int, int]
+    events: _containers.RepeatedCompositeFieldContainer[RaftEvent]
+    def __init__(self, partition: _Optional[int] = ..., role: _Optional[str] = ..., term: _Optional[int] = ..., voted_for: _Optional[str] = ..., commit_index: _Optional[int] = ..., last_index: _Optional[int] = ..., term_starts: _Optional[_Mapping[int, int]] = ..., events: _Optional[_Iterable[_Union[RaftEvent, _Mapping]]] = ...) -> None: ...
+
+class RaftReply(_message.Message):
+    __slots__ = ("node_id", "cluster_id", "now_s", "replicas")
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
+    NOW_S_FIELD_NUMBER: _ClassVar[int]
+    REPLICAS_FIELD_NUMBER: _ClassVar[int]
+    node_id: str
+    cluster_id: str
+    now_s: float
+    replicas: _containers.RepeatedCompositeFieldContainer[RaftState]
+    def __init__(self, node_id: _Optional[str] = ..., cluster_id: _Optional[str] = ..., now_s: _Optional[float] = ..., replicas: _Optional[_Iterable[_Union[RaftState, _Mapping]]] = ...) -> None: ...
+
 class NodeStatus(_message.Message):
     __slots__ = ("node_id", "az", "cluster_id", "catalog_version", "replicas", "connected_peers", "uptime_s", "pid", "connected_routers", "fault_injection", "faults", "damage", "disk_full", "cluster_level", "program_level", "compiled", "layout", "settings_json", "founders_met", "encryption", "routers", "throttling", "waiting_for_space", "first_directories", "detours", "hung_disk_operation", "has_slow_disk")
     class WaitingForSpaceEntry(_message.Message):

@@ -20,10 +20,12 @@ from topology.settings.certificates import operator_certificates
 from topology.settings.cluster import ClusterSettings, NodeSettings, RouterSettings
 from topology.status.health import full_disks
 from topology.status.node_progress import newest_layout
+from topology.status.raft_events import RaftHistory
 from wire import data_pb2 as pb
 from wire.catalog_pb2 import Catalog
 from wire.channels import TIMED_OUT, Channels, node_reply
 from wire.http2.client import TLS_ERROR
+from wire.raft_reports import fetch_raft
 from wire.router_health import OWN_REASONS, RouterHealth, fetch_health
 from wire.services import ADMIN_STATUS
 from wire.tls import CertificateProblem, Certificates
@@ -116,6 +118,13 @@ class NodeProbe:
                 break
             responses |= {response.node_id: response for response in self._query(unqueried, timeout_s)}
         return [responses[node_id] for node_id in self._channels]
+
+    def query_raft(self, history: RaftHistory, timeout_s: float = PROBE_TIMEOUT_S) -> dict[str, pb.RaftReply | str]:
+        """Add the new Raft events of the known nodes to `history`. Returns each reply, or why there is none."""
+        replies = fetch_raft(self._channels, self._cluster_id, timeout_s, history.request_for)
+        for reply in replies.values():
+            history.add(reply)
+        return replies
 
     def _query(self, node_ids: Iterable[str], timeout_s: float) -> list[NodeResponse]:
         waiting = {

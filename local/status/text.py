@@ -266,15 +266,11 @@ def write_problem_lines(status: ClusterStatus) -> list[str]:
         return ["clients cannot write: no partition has a leader"]
     if leaderless:
         return [f"clients cannot write to some partitions: no leader for {describe_partitions(leaderless)}"]
-    return [f"clients cannot write: {_listed([f'{router.id} {_state(router)}' for router in status.routers])}"]
+    return [f"clients cannot write: {listed([f'{router.id} {_state(router)}' for router in status.routers])}"]
 
 
 def summary(status: ClusterStatus) -> str:
     return status.health.summary
-
-
-def _listed(names: Sequence[str]) -> str:
-    return names[0] if len(names) == 1 else f"{', '.join(names[:-1])} and {names[-1]}"
 
 
 def _text(value: int | None) -> str:

@@ -96,4 +96,4 @@ class LeaderDaemon:
             if is_due and self._routers_reach(preferred):
                 log.info("leadership_hand_over", partition=group_id, target=preferred)
                 self._not_before[group_id] = now + RETRY_S
-                self._host.start_transfer(group_id, preferred, is_optional=True)
+                self._host.start_transfer(group_id, preferred, f"{preferred} is the preferred leader", is_optional=True)

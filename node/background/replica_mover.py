@@ -131,7 +131,7 @@ class ReplicaDaemon:
             target = targets[move.transfers % len(targets)]
             move.transferred_at, move.transfers = now, move.transfers + 1
             log.info("leadership_hand_over", partition=group.group_id, target=target)
-            self._host.start_transfer(group.group_id, target)
+            self._host.start_transfer(group.group_id, target, "its own replica is moving to another node")
         return "none of the remaining replicas could be elected leader" if move.transfers > len(targets) else None
 
     def _change(self, group: RaftReplica, change: MembershipChange) -> str | None:

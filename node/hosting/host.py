@@ -376,8 +376,8 @@ class NodeHost:
         ended(result)
 
     # ------------------------------------------------------------------ administration
-    def start_transfer(self, group_id: int, target: str | None, *, is_optional: bool = False) -> None:
-        self.replicas[group_id].transfer.start(self._monotonic(), target, is_optional=is_optional)
+    def start_transfer(self, group_id: int, target: str | None, reason: str = "", *, is_optional: bool = False) -> None:
+        self.replicas[group_id].transfer.start(self._monotonic(), target, reason, is_optional=is_optional)
         self._turns.wake(group_id)
 
     def hurry(self) -> None:

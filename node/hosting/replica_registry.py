@@ -39,7 +39,7 @@ from replication.membership import Membership
 from replication.messages import Kind
 from replication.ports import Host, Store
 from replication.raft.replica import RaftReplica
-from runtime.clock import Clock
+from runtime.clock import Clock, event_clock
 from runtime.hybrid_clock import HybridClock
 from runtime.logs import get_logger
 from topology.placement.assignment import CATALOG_PARTITION
@@ -136,6 +136,7 @@ class Replicas(dict[int, Replica]):
                 monotonic=parts.clock.monotonic,
                 randomness=parts.randomness,
                 settings=settings.replication,
+                event_time=event_clock(parts.clock),
             )
         )
         group.recovery.set_known_membership(self._known_membership(group_id))

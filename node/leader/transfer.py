@@ -28,6 +28,7 @@ class Transfer:
         "_group",
         "_hand_over_at",
         "_is_invited",
+        "_reason",
         "_refused",
         "_target",
         "can_check",
@@ -42,6 +43,7 @@ class Transfer:
         self._checking_until = 0.0
         self.paused_until = 0.0
         self._target: str | None = None
+        self._reason = ""
         self._is_invited = False
         # The followers that had already refused when the invitation was sent.
         self._refused: set[str] = set()
@@ -52,10 +54,12 @@ class Transfer:
     def is_in_progress(self) -> bool:
         return self.paused_until > 0.0 or self._checking_until > 0.0
 
-    def start(self, now: float, target: str | None, *, can_commit: bool = True, is_optional: bool = False) -> None:
+    def start(
+        self, now: float, target: str | None, reason: str, *, can_commit: bool = True, is_optional: bool = False
+    ) -> None:
         """Start a transfer to `target`, or if that is None, to any replica that has the whole log.
 
-        A node with a slow disk declines the transfer if it `is_optional`.
+        A node with a slow disk declines the transfer if it `is_optional`. `reason` appears in the replica's events.
         """
         leader = self._group.leader
         if leader is None or self.paused_until:
@@ -63,7 +67,7 @@ class Transfer:
         if not self._checking_until:
             leader.electable.clear()
         self._target, self._is_invited, self._checking_until = target, False, now + TRANSFER_CHECK_S
-        self._can_commit = can_commit
+        self._can_commit, self._reason = can_commit, reason
         if self.can_check:
             leader.check_transfer(target, is_optional=is_optional)
         else:
@@ -83,7 +87,8 @@ class Transfer:
         if not any(group.is_nearly_caught_up(voter) for voter in group.members.transfer_candidates):
             return False
         self._hand_over_at = now + HAND_OVER_RETRY_S
-        self.start(now, None, can_commit=can_commit, is_optional=is_optional)
+        reason = f"its own disk is {'slow' if is_optional else 'not responding'}"
+        self.start(now, None, reason, can_commit=can_commit, is_optional=is_optional)
         return True
 
     def _candidates(self) -> list[str]:
@@ -107,7 +112,7 @@ class Transfer:
         group, refused = self._group, self._group.members.refused_transfer
         awaits_response = self._is_invited and refused <= self._refused
         if (is_idle or not self._can_commit) and not awaits_response and now < self.paused_until:
-            self._is_invited = any(group.transfer_leadership(voter) for voter in self._candidates())
+            self._is_invited = any(group.transfer_leadership(voter, self._reason) for voter in self._candidates())
             self._refused = refused
             if self._is_invited:
                 # A write that is appended before the target's vote request arrives would make the target lose.

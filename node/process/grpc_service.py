@@ -21,12 +21,12 @@ from node.faults.injector import FaultInjector
 from node.hosting.host import NodeHost
 from node.machine.history import History
 from node.membership.service import MembershipService
-from node.monitoring import transaction_report
+from node.monitoring import raft_report, transaction_report
 from node.sessions.router import QUEUED_BYTES_MAX, RouterSession
 from node.splitting.service import SplitService
 from node.storage.replica_sizes import Size
 from runtime import compiled
-from runtime.clock import Clock
+from runtime.clock import Clock, event_clock
 from runtime.logs import get_logger
 from runtime.pacing import Pacer
 from topology.catalog.streams import arn_of
@@ -121,6 +121,7 @@ class NodeService:
                     services.CONTROL_JOIN: (data_pb2.JoinRequest.FromString, self.membership.join),
                     services.ADMIN_FINISH_UPGRADE: (data_pb2.FinishUpgradeRequest.FromString, self.finish_upgrade),
                     services.ADMIN_TRANSACTIONS: (data_pb2.TransactionsRequest.FromString, self.transactions),
+                    services.ADMIN_RAFT: (data_pb2.RaftRequest.FromString, self.raft),
                     services.CONTROL_REPORT: (data_pb2.NodeReport.FromString, report),
                 }
             ),
@@ -319,13 +320,25 @@ class NodeService:
     ) -> data_pb2.TransactionsReply:
         return transaction_report.report(self._host, self._cluster_id)
 
+    async def raft(
+        self, request: data_pb2.RaftRequest, _context: grpc.aio.ServicerContext[Any, Any]
+    ) -> data_pb2.RaftReply:
+        host = self._host
+        wanted = sorted(host.replicas.keys() & set(request.partitions or host.replicas))
+        return data_pb2.RaftReply(
+            node_id=host.settings.node_id,
+            cluster_id=self._cluster_id,
+            now_s=event_clock(self._clock)(),
+            replicas=[raft_report.replica_state(host.group(group_id), request.since_s) for group_id in wanted],
+        )
+
     async def transfer(
         self, request: data_pb2.TransferRequest, _context: grpc.aio.ServicerContext[Any, Any]
     ) -> data_pb2.TransferReply:
         """Transfer leaderships and wait for the result, at most as long as a transfer may pause writes."""
         led = self._host.led_groups()
         wanted = led if request.all else [group_id for group_id in led if group_id == request.partition]
-        return await transfer_all(self._host, wanted, request.target or None, TRANSFER_S)
+        return await transfer_all(self._host, wanted, request.target or None, TRANSFER_S, "an operator requested it")
 
     async def sweep(
         self, request: data_pb2.SweepRequest, _context: grpc.aio.ServicerContext[Any, Any]
@@ -443,7 +456,7 @@ _STEP_S = 0.02
 
 
 async def transfer_all(
-    host: NodeHost, groups: list[int], target: str | None, within_s: float
+    host: NodeHost, groups: list[int], target: str | None, within_s: float, reason: str = "it is shutting down"
 ) -> data_pb2.TransferReply:
     """Transfer the leadership of `groups`, and wait at most `within_s` until this node leads none of them.
 
@@ -455,7 +468,7 @@ async def transfer_all(
         if not any(host.group(group_id).members.transfer_candidates for group_id in still_led):
             break
         for group_id in still_led:
-            host.start_transfer(group_id, target)
+            host.start_transfer(group_id, target, reason)
         await asyncio.sleep(_STEP_S)
     still = sorted(set(groups) & set(host.led_groups()))
     return data_pb2.TransferReply(transferred=len(groups) - len(still), still_leading=still)

@@ -81,7 +81,7 @@ class EventualReads:
             and group.leader_id is not None
             and not group.follower.delayed_commits.delay_s
         ):
-            index = group.last_unapplied_containing(_key_part(operation))
+            index = group.journal.last_containing(_key_part(operation), group.applied_index)
         if (index or feed) and len(self._waiting) < READS_WAITING_MAX:
             self._waiting.append(_Waiting(session, operation, index, feed))
             return True

@@ -19,6 +19,7 @@ import socket
 import struct
 import zlib
 from collections.abc import Callable, Iterable
+from itertools import islice
 from typing import Final, overload
 
 from google.protobuf.message import DecodeError
@@ -55,6 +56,9 @@ _crc32: Final = zlib.crc32
 # The first byte of a payload is pysyncobj's command type. This type marks a membership entry.
 MEMBERSHIP: Final = 2
 MEMBERSHIP_TYPE: Final = bytes((MEMBERSHIP,))
+# Limits for `last_containing`, which keep it to microseconds. Only a lagging follower has more unapplied entries.
+SEARCHED_ENTRIES_MAX: Final = 64
+SEARCHED_BYTES_MAX: Final = 64 * 1024
 # The value of `_replaced_from` if no entry has been removed since the sync started. Larger than any index.
 _NONE_REPLACED: Final = 1 << 62
 
@@ -149,6 +153,19 @@ class GroupJournal(Journal):
     def term_at(self, index: int) -> int:
         """The term of the entry at `index`, which must be between the base and the last entry."""
         return self.last_term if index == self.last_index else self.entries[index - self.first_index].term
+
+    def last_containing(self, part: bytes, after_index: int) -> int:
+        """The index of the newest entry after `after_index` that contains `part`, or 0. Searches only the last few."""
+        if not part:
+            return 0
+        size = 0
+        for payload, index, _ in islice(reversed(self.entries), SEARCHED_ENTRIES_MAX):
+            if index <= after_index or size > SEARCHED_BYTES_MAX:
+                break
+            if part in payload:
+                return index
+            size += len(payload)
+        return 0
 
     # ------------------------------------------------------------------ members
     @property

@@ -13,6 +13,7 @@ from __future__ import annotations
 import math
 from typing import Final
 
+from replication.events import Events
 from replication.group import ReplicaParts
 from replication.messages import Kind, Message
 from replication.raft.engine import CANDIDATE, FOLLOWER, LEADER, Engine
@@ -25,6 +26,8 @@ from replication.raft.timeouts import ElectionTimeouts
 QUICK_PRE_VOTES_MAX: Final = 5
 # After granting a pre-vote, a follower waits this many heartbeats before it starts its own pre-vote.
 _YIELD_HEARTBEATS: Final = 2
+_REBUILDING: Final = "it has not been rebuilt yet"
+_NEWER_LOG: Final = "its own log is more up to date"
 
 
 class Election:
@@ -32,6 +35,7 @@ class Election:
         self._parts = parts
         self._journal = parts.journal
         self._engine = engine
+        self._events: Events = engine.events
         self._members = members
         self._timeouts = timeouts
         # The term that the pre-vote in progress proposes, or 0 if there is none.
@@ -39,7 +43,7 @@ class Election:
         self._pre_votes: set[str] = set()
         # The number of pre-votes started since the leader was lost.
         self.pre_vote_attempts = 0
-        self._votes: set[str] = set()
+        self.votes: set[str] = set()
         # A random number that votes must echo, so that a delayed vote cannot elect a candidate that has lost its disk.
         self.candidacy = 0
         self._accepts_transfer = True
@@ -88,6 +92,7 @@ class Election:
     def on_stream_closed(self, peer: str) -> None:
         """Start a pre-vote soon if `peer` is the leader. With `read_lease`, the full election timeout must pass."""
         if peer == self._engine.leader_id and not self._parts.settings.read_lease and self._members.is_voter:
+            self._events.record_attempt("leader_lost", f"lost its connection to the leader, {peer}")
             self.leader_contact_at = -math.inf
             self._engine.set_election_deadline(self._parts.monotonic() + self._timeouts.after_link_loss(peer))
 
@@ -105,14 +110,36 @@ class Election:
             engine.set_election_deadline(
                 now + self._parts.settings.heartbeat_s * self._parts.randomness.uniform(0.5, 1.5)
             )
+        if engine.leader_id is not None and self.leader_contact_at > -math.inf:
+            silent_ms = (now - self.leader_contact_at) * 1000
+            text = f"heard nothing from the leader, {engine.leader_id}, for {silent_ms:,.0f} ms"
+            self._events.record("leader_lost", text)
+        elif engine.role == CANDIDATE:
+            self._events.record_attempt("vote", f"did not get enough votes in term {engine.term}")
         # Peers and clients must not be redirected to a leader that has gone silent.
         engine.forget_leader()
         if not self.may_lead or (self.is_disk_hung and self.pre_vote_attempts <= QUICK_PRE_VOTES_MAX + 1):
+            self._events.record_attempt("pre_vote", f"did not campaign, because {self._obstacle()}")
             return
+        self._events.record_attempt("pre_vote", f"asked for pre-votes for term {engine.term + 1}")
         self._pre_vote_term, self._pre_votes = engine.term + 1, set()
         request = Message(Kind.PRE_VOTE_REQUEST, engine.term + 1, index=journal.last_index, log_term=journal.last_term)
         for voter in self._members.other_voters:
             self._members.send(voter, request)
+
+    def _obstacle(self) -> str:
+        """Explain why this replica will not campaign now."""
+        if not self._members.is_voter:
+            return "it is not a voter"
+        if self._journal.is_rebuilding:
+            return _REBUILDING
+        if self.is_disk_hung:
+            return "its disk is not responding"
+        return "it has not caught up" if self._accepts_transfer else "it is shutting down"
+
+    def _refuse_transfer(self, leader: str, term: int) -> None:
+        self._events.record_attempt("transfer", f"declined to take over from {leader}, because {self._obstacle()}")
+        self._members.send(leader, Message(Kind.TIMEOUT_NOW_REFUSED, term))
 
     def on_pre_vote_granted(self, voter: str, message: Message) -> bool:
         """Count a pre-vote. Return True once a quorum has granted it, so that this replica should campaign."""
@@ -126,7 +153,7 @@ class Election:
         if not (self._engine.follows(leader, message.term) and self.may_lead):
             return
         if not self._accepts_transfer or self.is_disk_hung or is_behind:
-            self._members.send(leader, Message(Kind.TIMEOUT_NOW_REFUSED, message.term))
+            self._refuse_transfer(leader, message.term)
             return
         self._polled = set()
         self.on_transfer_poll_ok(leader, message)
@@ -160,13 +187,13 @@ class Election:
                 return not self.is_disk_hung
             if not (self.is_disk_hung or is_behind):
                 return True
-        self._members.send(leader, Message(Kind.TIMEOUT_NOW_REFUSED, message.term))
+        self._refuse_transfer(leader, message.term)
         return False
 
     def campaign(self, kind: Kind, *, is_transfer: bool = False) -> None:
         """Start a new term and send a vote request of the given kind to every other voter."""
         engine, journal = self._engine, self._journal
-        self._pre_vote_term, self._votes = 0, set()
+        self._pre_vote_term, self.votes = 0, set()
         self.renew_candidacy()
         if not self._members.is_any_peer_connected:
             engine.restart_election_timer(self._parts.monotonic())
@@ -181,6 +208,7 @@ class Election:
                 is_transfer=is_transfer,
             )
             self._members.send(voter, request, durable=True)
+        self._events.record("vote", f"started term {engine.term}, and asked for votes")
 
     def renew_candidacy(self) -> None:
         """Invalidate all votes that are still in flight."""
@@ -195,19 +223,34 @@ class Election:
         """Count a vote. Returns whether the election is won."""
         if not self.is_current_vote(voter, vote):
             return False
-        self._votes.add(voter)
-        return self._members.is_quorum_with(self._votes)
+        self.votes.add(voter)
+        return self._members.is_quorum_with(self.votes)
 
     # ------------------------------------------------------------------ voting
+    def _record_refusal(self, candidate: str, request: Message, reason: str) -> None:
+        if request.kind is Kind.PRE_VOTE_REQUEST:
+            self._events.record_attempt("pre_vote", f"refused {candidate} its pre-vote, because {reason}")
+        else:
+            self._events.record_attempt("vote", f"refused to vote for {candidate}, because {reason}")
+
+    def _live_leader_reason(self) -> str:
+        if self._engine.role == LEADER:
+            return "it is the leader, and still hears from a majority"
+        leader = self._engine.leader_id
+        return f"it has recently heard from the leader, {leader}" if leader else "a leader may still hold a lease"
+
     def on_pre_vote_request(self, candidate: str, request: Message, *, has_live_leader: bool) -> None:
         """Grant the pre-vote if the candidate could win. If its log is too old, start a pre-vote here soon."""
         engine = self._engine
         if self._journal.is_rebuilding:
+            self._record_refusal(candidate, request, _REBUILDING)
             return
         if request.term <= engine.term:
+            self._record_refusal(candidate, request, f"term {engine.term} has already started")
             self._members.send(candidate, Message(Kind.STALE_TERM, engine.term), durable=True)
             return
         if has_live_leader:
+            self._record_refusal(candidate, request, self._live_leader_reason())
             return
         now, heartbeat_s = self._parts.monotonic(), self._parts.settings.heartbeat_s
         position, own_position = (request.log_term, request.index), self._journal.highest_position
@@ -226,27 +269,38 @@ class Election:
             # and abandon a term that it has already won.
             may_have_voted = self._timeouts.leaderless_terms > 0
             self._members.send(candidate, Message(Kind.PRE_VOTE_GRANTED, request.term), durable=may_have_voted)
-        elif engine.role == FOLLOWER:
+            self._events.record_attempt("pre_vote", f"granted {candidate} its pre-vote")
+            return
+        self._record_refusal(candidate, request, _NEWER_LOG)
+        if engine.role == FOLLOWER:
             soon = now + heartbeat_s * self._parts.randomness.uniform(0.0, 0.5)
             engine.set_election_deadline(min(engine.election_deadline, soon))
 
     def on_vote_request(self, candidate: str, request: Message, *, has_live_leader: bool) -> None:
+        # A short lease holds even if this replica has adopted the candidate's term since.
+        has_promised = self._parts.monotonic() < self.promised_until
         if self._journal.is_rebuilding:
-            return  # this replica may have voted in this term before it lost its disk
-        if not request.is_transfer:
-            if has_live_leader and request.term > self._engine.term:
-                return
-            if self._parts.monotonic() < self.promised_until:
-                return  # a short lease holds even if this replica has adopted the candidate's term since
-        self.vote(candidate, request)
+            # This replica may have voted in this term before it lost its disk.
+            self._record_refusal(candidate, request, _REBUILDING)
+        elif not request.is_transfer and (has_promised or (has_live_leader and request.term > self._engine.term)):
+            self._record_refusal(candidate, request, self._live_leader_reason())
+        else:
+            self.vote(candidate, request)
 
     def vote(self, candidate: str, request: Message) -> None:
         """Vote for the candidate, unless its log is too old or this replica has already voted in that term."""
         journal = self._journal
         # The engine checks only the current log, but a deleted replica on this node may have acknowledged more.
         if not journal.covers_previous_replica and (request.log_term, request.index) < journal.highest_position:
-            return
-        if self._engine.request_vote(candidate, request.term, request.index, request.log_term):
+            self._record_refusal(candidate, request, _NEWER_LOG)
+        elif self._engine.request_vote(candidate, request.term, request.index, request.log_term):
             nonce = journal.rebuild_nonce or 0
             vote = Message(Kind.VOTE_GRANTED, request.term, candidacy=request.candidacy, nonce=nonce)
             self._members.send(candidate, vote, durable=True)
+            self._events.record("vote", f"voted for {candidate} in term {request.term}")
+        elif request.term < self._engine.term:
+            self._record_refusal(candidate, request, f"term {self._engine.term} has already started")
+        else:
+            chosen = journal.getVotedForNodeId()
+            chosen = "itself" if chosen == self._parts.self_id else chosen
+            self._record_refusal(candidate, request, f"it has already voted for {chosen}" if chosen else _NEWER_LOG)

@@ -20,10 +20,12 @@ from pysyncobj.node import Node
 from pysyncobj.transport import Transport
 from pysyncobj.version import VERSION
 
+from replication.events import Events
 from replication.group import ReplicaParts
 from replication.log.records import REGULAR, JournalCorrupt
 from replication.messages import LogEntry
 from replication.raft.timeouts import ElectionTimeouts
+from runtime.plurals import counted
 
 ENGINE_VERSION: Final = "0.3.17"
 ENGINE_SHA256: Final = "e8bdf06797085d734df86e24ab4802fe87893dff77268565ec036f7ad4a1cfe4"
@@ -142,6 +144,10 @@ class Engine(syncobj.SyncObj):
             )
         # The commit index is not stored, because it could outlive the log. Everything applied was committed.
         self.applied_index = self.commit_index = applied
+        self.events = Events(parts.event_time or parts.monotonic, journal.getCurrentTerm)
+        log = f"a log up to entry {journal.last_index:,}" if journal.last_term else "an empty log"
+        warning = ", and may not vote until it has been rebuilt" if journal.is_rebuilding else ""
+        self.events.record("started", f"started with {log}{warning}")
 
     def __dir__(self) -> list[str]:
         """Return nothing, because pysyncobj's constructor would read every attribute before it is set."""
@@ -150,7 +156,12 @@ class Engine(syncobj.SyncObj):
     def _deliver(self, sender: str, message: dict[str, Any]) -> list[tuple[str, dict[str, Any]]]:
         """Pass a message to pysyncobj and return its responses."""
         _CLOCK.set(self._monotonic())
+        role, term, leader_id = self.role, self.term, self.leader_id
         self._SyncObj__onMessageReceived(_Node(sender), message)
+        if role == LEADER and self.role != LEADER:
+            self.events.record("stepped_down", f"stepped down, because {sender} had started term {self.term}")
+        if self.leader_id is not None and (self.leader_id != leader_id or self.term != term):
+            self.events.record("following", f"accepted {sender} as the leader of term {self.term}")
         return self._outbox.take()
 
     # ------------------------------------------------------------------ terms and elections
@@ -172,11 +183,13 @@ class Engine(syncobj.SyncObj):
     def forget_leader(self) -> None:
         self.leader_id = None
 
-    def step_down(self, term: int) -> None:
+    def step_down(self, term: int, reason: str) -> None:
         """Become a follower without a leader, and adopt `term` if it is newer."""
         if term > self.term:
             self.set_term(term)
         if self.role != FOLLOWER:
+            action = "stepped down" if self.role == LEADER else "ended its campaign"
+            self.events.record("stepped_down", f"{action}, because {reason}")
             self.role = FOLLOWER
             self.restart_election_timer(self._monotonic())
         self.leader_id = None
@@ -193,8 +206,9 @@ class Engine(syncobj.SyncObj):
         request = {"type": "request_vote", "term": term, "last_log_index": last_index, "last_log_term": last_term}
         return bool(self._deliver(candidate, request))
 
-    def become_leader(self) -> None:
+    def become_leader(self, how: str) -> None:
         """Become the leader of the current term, and append the term's no-op entry."""
+        self.events.record("elected", f"became the leader of term {self.term} {how}")
         _CLOCK.set(self._monotonic())
         super()._SyncObj__onBecomeLeader()
 
@@ -207,10 +221,17 @@ class Engine(syncobj.SyncObj):
         self, leader: str, term: int, index: int, log_term: int, entries: Sequence[LogEntry], commit_index: int
     ) -> None:
         """Follow `leader`, and replace everything after the entry (`index`, `log_term`) with `entries`."""
+        journal = self._journal
+        removed, newest = journal.last_index - index, journal.last_term
+        oldest = journal.term_at(index + 1) if removed > 0 else newest
         append = {"type": "append_entries", "term": term, "commit_index": commit_index, "entries": entries}
         ((_, response),) = self._deliver(leader, append | {"prevLogIdx": index, "prevLogTerm": log_term})
         if not response["success"]:
             raise RaftInvariantBroken(f"the engine rejected a validated append from {leader}: {response}")
+        if removed > 0:
+            lost = counted(removed, "uncommitted entry", "uncommitted entries")
+            terms = f"term {newest}" if oldest == newest else f"terms {oldest} to {newest}"
+            self.events.record("truncated", f"removed {lost} of {terms}, which conflicted with the log of {leader}")
 
     def append_to_end(self, entries: Sequence[LogEntry], commit_index: int, now: float) -> None:
         """The fast path of `append_after`, for entries of the current leader that continue the log."""

@@ -221,6 +221,7 @@ class Follower:
             if chunk.membership is None:
                 raise RaftInvariantBroken(f"group {self._parts.group_id}: the snapshot from {leader} has no membership")
             installer.commit(chunk.index)
+            engine.events.record("snapshot", f"installed a snapshot from {leader}, up to entry {chunk.index:,}")
             self._journal.reset(chunk.index, chunk.log_term, chunk.membership)
             self._members.follow_log()
             engine.skip_to(chunk.index)
@@ -272,6 +273,7 @@ class Follower:
         # The lost disk may have stored a vote in this term. Recording a vote for the leader prevents a second vote.
         engine.set_term(engine.term, voted_for=leader)
         self._journal.clear_rebuild_mark()
+        engine.events.record("recovery", f"finished its rebuild from {leader}, and may vote again")
         self._snapshot_response = None  # it says that this replica is being rebuilt
         log.warning(
             "replica_rebuilt",

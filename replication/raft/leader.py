@@ -214,7 +214,7 @@ class Leader:
             if target in (None, voter):
                 self._members.send(voter, Message(Kind.TRANSFER_CHECK, self._engine.term, is_optional=is_optional))
 
-    def transfer(self, target: str | None) -> bool:
+    def transfer(self, target: str | None, reason: str) -> bool:
         """Ask a voter with the whole log to campaign (Raft dissertation section 3.10). False if no voter qualifies."""
         members = self._members
         for voter in members.transfer_candidates:
@@ -223,6 +223,8 @@ class Leader:
             is_caught_up = progress.is_trusted and progress.acknowledged_index == self._journal.last_index
             if is_caught_up and target in (None, voter):
                 self.has_offered_transfer = True
+                because = f", because {reason}" if reason else ""
+                self._engine.events.record_attempt("transfer", f"asked {voter} to take over{because}")
                 members.send(voter, Message(Kind.TIMEOUT_NOW, self._engine.term))
                 return True
         return False

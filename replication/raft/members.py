@@ -76,6 +76,8 @@ class Members:
 
     def switch_to(self, membership: Membership) -> None:
         self_id, members = self._parts.self_id, membership.members
+        if self.membership.voters and membership.at(0) != self.membership.at(0):
+            self._engine.events.record("membership", f"switched to a new membership: {membership.describe()}")
         self._refused_at = {peer: at for peer, at in self._refused_at.items() if peer in members}
         self.membership = membership
         self.is_voter = self_id in membership.voters

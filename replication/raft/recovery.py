@@ -171,6 +171,8 @@ class Recovery:
         self._engine.set_term(max(report.term for report in self._reports.values()) + TERMS_SKIPPED)
         self.cancel()
         self.is_unanimous_campaign = True
+        text = "started a recovery, which needs every vote, because too few replicas have intact logs to elect a leader"
+        self._engine.events.record("recovery", text)
 
     def cancel(self) -> None:
         """Abandon the survey and the campaign in progress."""
@@ -216,5 +218,6 @@ class Recovery:
         if journal.is_rebuilding:
             journal.clear_rebuild_mark()
         journal.record_loss(since_ms)
+        engine.events.record("recovery", "continued from its own log, so recent writes may be missing")
         log.error("writes_may_be_missing", partition=self._parts.group_id, since_ms=since_ms, term=engine.term)
         return {voter: nonce for voter, nonce in self._votes.items() if nonce}

@@ -29,11 +29,9 @@ from replication.raft.progress import NEARLY_CAUGHT_UP_ENTRIES, Progress
 from replication.raft.recovery import Recovery
 from replication.raft.timeouts import ElectionTimeouts
 from replication.raft.truncation import RATIO_FOR_ABSENT_MAX, entries_to_drop, length_ratio
+from runtime.plurals import listed
 
 _ROLE_NAMES: Final = {FOLLOWER: "follower", CANDIDATE: "candidate", LEADER: "leader"}
-# Limits for `last_unapplied_containing`, which keep it to microseconds. Only a lagging follower has a longer tail.
-SEARCHED_ENTRIES_MAX: Final = 64
-SEARCHED_BYTES_MAX: Final = 64 * 1024
 _FROM_LEADER: Final = frozenset((Kind.APPEND, Kind.HEARTBEAT))
 _APPEND_RESPONSES: Final = frozenset((Kind.APPEND_OK, Kind.APPEND_REJECTED, Kind.STALE_TERM))
 _TO_LEADER: Final = _APPEND_RESPONSES | {Kind.SNAPSHOT_ACK, Kind.REBUILD_REQUEST, Kind.REBUILD_CHECK_OK}
@@ -144,19 +142,6 @@ class RaftReplica:
         """Return, by follower, the bytes sent and the key-value pairs read so far for each snapshot in progress."""
         return {} if self.leader is None else self.leader.replicator.snapshots.progress()
 
-    def last_unapplied_containing(self, part: bytes) -> int:
-        """The index of the newest unapplied entry that contains `part`, or 0. Searches only the last few."""
-        if not part:
-            return 0
-        size, applied_index = 0, self.engine.applied_index
-        for payload, index, _ in islice(reversed(self.journal.entries), SEARCHED_ENTRIES_MAX):
-            if index <= applied_index or size > SEARCHED_BYTES_MAX:
-                break
-            if part in payload:
-                return index
-            size += len(payload)
-        return 0
-
     # ------------------------------------------------------------------ requests to a leader
     def propose(self, payload: bytes, callback: ProposalCallback) -> int | None:
         """Append an entry and return its index. Returns None, without a callback, unless this is a ready leader."""
@@ -181,9 +166,9 @@ class RaftReplica:
         """
         return Refusal.NOT_LEADER if self.leader is None else self.leader.change_membership(change, callback)
 
-    def transfer_leadership(self, target: str | None = None) -> bool:
+    def transfer_leadership(self, target: str | None = None, reason: str = "") -> bool:
         """Ask `target`, or any follower if None, to campaign now. Returns False if no such follower is caught up."""
-        return self.leader is not None and self.leader.transfer(target)
+        return self.leader is not None and self.leader.transfer(target, reason)
 
     def expedite_commits(self) -> None:
         """Notify each follower of commits at once, as if it served reads, until its next acknowledgement."""
@@ -228,7 +213,8 @@ class RaftReplica:
         elif leader.replicator.has_quorum(self.parts.settings.election_timeout_max_s):
             is_due = now > leader.replicator.heartbeat_due
         else:
-            self._step_down(engine.term)
+            silent_ms = self.parts.settings.election_timeout_max_s * 1000
+            self._step_down(engine.term, f"it had not heard from a majority for {silent_ms:,.0f} ms")
             is_due = False
         has_applied = self._commit_and_apply()
         if is_due and self.leader is not None:
@@ -338,7 +324,7 @@ class RaftReplica:
             self.recovery.cancel()
             self._request_votes(Kind.VOTE_REQUEST, is_transfer=is_transfer)
         else:
-            self._step_down(self.term)
+            self._step_down(self.term, "it is no longer a voter")
 
     def _request_votes(self, kind: Kind, *, is_transfer: bool = False) -> None:
         self.election.campaign(kind, is_transfer=is_transfer)
@@ -355,19 +341,19 @@ class RaftReplica:
         if not self.election.may_lead:
             return
         if parent_term == self.term:
-            self._become_leader()
+            self._become_leader("without an election, because it led the partition that was split")
         else:
             self._campaign(is_transfer=True)
 
-    def _become_leader(self) -> None:
+    def _become_leader(self, how: str) -> None:
         self.follower.release_commits(math.inf)
         rebuilding_electors = self.recovery.complete() if self.recovery.is_unanimous_campaign else {}
-        self.engine.become_leader()
+        self.engine.become_leader(how)
         self.leader = Leader(self.parts, self.engine, self.members, rebuilding_electors, self._last_rounds)
         self.leader.replicator.send_heartbeats()
 
-    def _step_down(self, term: int) -> None:
-        self.engine.step_down(term)
+    def _step_down(self, term: int, reason: str) -> None:
+        self.engine.step_down(term, reason)
         self._drop_deposed_leader()
 
     def _drop_deposed_leader(self) -> None:
@@ -427,7 +413,7 @@ class RaftReplica:
             if message.term == self.engine.term and self.leader is not None:
                 self.leader.on_response(sender, message)
             elif message.term > self.engine.term and kind in _APPEND_RESPONSES:
-                self._step_down(message.term)
+                self._step_down(message.term, f"{sender} was already in term {message.term}")
         elif kind is Kind.SNAPSHOT_CHUNK:
             if self.follower.accept_snapshot_sender(sender, message.term):
                 # End the leadership first, because the snapshot replaces the state that the leader works on.
@@ -473,7 +459,8 @@ class RaftReplica:
                 else:
                     has_won = election.on_vote_granted(sender, message)
                 if has_won:
-                    self._become_leader()
+                    voters = self.members.other_voters if recovery.is_unanimous_campaign else list(election.votes)
+                    self._become_leader(f"with the votes of {listed(sorted([self.self_id, *voters]))}")
             case _:
                 self._receive_transfer_message(sender, message)
 

@@ -258,6 +258,9 @@ class Replicator:
             return
         index, now = self._engine.applied_index, self._parts.monotonic()
         started = snapshots.start_requested(index, journal.term_at(index), journal.membership_at(index), now)
+        for peer in started:
+            text = f"began to send {peer} a snapshot, because its log no longer has the entries that {peer} needs"
+            self._engine.events.record_attempt("snapshot", text)
         for peer in started + snapshots.take_due(now):
             self.send_chunks(peer)
 
