@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from datetime import UTC, datetime
 
 from rich.markup import escape
@@ -11,6 +11,7 @@ from local.base.invocation import TRIZONE
 from local.base.text_tables import FittedTable
 from local.status.cluster_status import CacheNodeRow, ClusterStatus, NodeRow, RouterRow
 from runtime.compiled import COMPILED, INTERPRETED
+from runtime.plurals import listed
 from topology.placement.partition_tree import CAUSES, branches
 from topology.status import node_progress
 from topology.status.health import describe_partitions
