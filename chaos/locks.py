@@ -11,7 +11,7 @@ import time
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from chaos.metrics import AFTERMATH_S
+from chaos.metrics import AFTERMATH_S, is_charged
 from chaos.result import FaultLock, FaultSpan, Locks
 from chaos.targets.base import Target
 from testbed.histories.percentiles import percentile
@@ -113,12 +113,13 @@ class LockWatch:
             max_ms=times_ms[-1] if times_ms else 0.0,
             recovered=self.recovered,
             open_at_end=len(self._open),
-            after_faults=tuple(_longest_lock(number, fault, locks) for number, fault in enumerate(faults)),
+            after_faults=tuple(_longest_lock(number, faults, locks) for number in range(len(faults))),
         )
 
 
-def _longest_lock(number: int, fault: FaultSpan, locks: Iterable[Lock]) -> FaultLock:
-    """Return the longest lock that overlaps the fault or its aftermath."""
-    until_s = fault.ended_s + AFTERMATH_S
-    times_ms = [lock.locked_ms for lock in locks if lock.ended_s >= fault.began_s and lock.began_s <= until_s]
+def _longest_lock(number: int, faults: Sequence[FaultSpan], locks: Iterable[Lock]) -> FaultLock:
+    """Return the longest lock that is charged to a fault."""
+    fault = faults[number]
+    near = [lock for lock in locks if lock.ended_s >= fault.began_s and lock.began_s <= fault.ended_s + AFTERMATH_S]
+    times_ms = [lock.locked_ms for lock in near if is_charged(fault, faults, lock.began_s, lock.ended_s)]
     return FaultLock(fault=number, seen=len(times_ms), max_ms=float(max(times_ms, default=0)))

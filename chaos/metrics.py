@@ -8,18 +8,22 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import pairwise
 from typing import TypedDict
 
 from chaos.clients.log import CallOutcome, Operation
-from chaos.result import FaultSpan, Gap, Move, Sample, Total
+from chaos.result import Event, FaultSpan, Gap, Move, Sample, Total
+from testbed.harness.observations import OUTAGES
 from testbed.histories.percentiles import percentile
+from topology.status.raft_events import EventLine
 
 SAMPLE_S = 0.25
 # A fault's effect can outlast it, because its victims must reconnect, catch up and regain leadership.
 AFTERMATH_S = 3.0
+# The cause of a gap can precede it, because the last response was still on its way to the client.
+CAUSE_S = 0.25
 KINDS = ("write", "read", "eventual")
 
 
@@ -89,34 +93,75 @@ def gaps(
 ) -> list[Gap]:
     """Return the longest gap between successful probes, for each fault, kind of request and partition.
 
-    A fault's time includes its aftermath. Only probes count, because the other clients stop sending while they wait for
-    a response. A partition in which no probe succeeded still gets a row, so that it does not look unprobed. Each key is
-    measured separately and the longest gap counts, because a split may separate a partition's keys.
+    A fault's time includes its aftermath (see `is_charged`). Only probes count, because the other clients stop sending
+    while they wait for a response. A partition in which no probe succeeded still gets a row, so that it does not look
+    unprobed. Each key is measured separately and the longest gap counts, because a split may separate the keys.
 
     `led_by_victims` maps a fault's index to the partitions that the fault's victims led when the fault began.
     """
-    successes: dict[tuple[str, int], dict[str, list[float]]] = defaultdict(dict)
+    probes: dict[tuple[str, int, str], list[Operation]] = defaultdict(list)
     for operation in operations:
         if operation.is_probe:
-            moments = successes[operation.kind, operation.partition].setdefault(operation.key, [])
-            if operation.outcome is CallOutcome.OK:
-                moments.append(operation.ended_s)
-    for by_key in successes.values():
-        for moments in by_key.values():
-            moments.sort()
-    return [
-        Gap(
-            kind=kind,
-            partition=partition,
-            fault=number,
-            ms=round(
-                max(longest_s(one, fault.began_s, fault.ended_s + AFTERMATH_S) for one in keys.values()) * 1000, 1
-            ),
-            led_by_victim=partition in led_by_victims.get(number, frozenset()),
-        )
-        for number, fault in enumerate(faults)
-        for (kind, partition), keys in sorted(successes.items())
-    ]
+            probes[operation.kind, operation.partition, operation.key].append(operation)
+    periods: dict[tuple[int, str, int], list[tuple[float, float]]] = defaultdict(list)
+    for (kind, partition, _), own in probes.items():
+        sent = sorted(probe.began_s for probe in own)
+        successes = sorted(probe.ended_s for probe in own if probe.outcome is CallOutcome.OK)
+        for number, fault in enumerate(faults):
+            periods[number, kind, partition].append(_longest_gap(fault, faults, sent, successes))
+    found = []
+    for (number, kind, partition), by_key in sorted(periods.items()):
+        length_s, began_s = max(by_key)
+        ms, led = round(length_s * 1000, 1), partition in led_by_victims.get(number, ())
+        found.append(Gap(kind=kind, partition=partition, fault=number, ms=ms, led_by_victim=led, began_s=began_s))
+    return found
+
+
+def _longest_gap(
+    fault: FaultSpan, faults: Sequence[FaultSpan], sent: Sequence[float], successes: Sequence[float]
+) -> tuple[float, float]:
+    """Return the length and the start of the longest gap of one key that is charged to `fault`."""
+    for length_s, began_s in sorted(_intervals(successes, fault.began_s, fault.ended_s + AFTERMATH_S), reverse=True):
+        # After a success, nothing is known to be wrong until the next probe is sent.
+        following = bisect_left(sent, began_s)
+        onset_s = sent[following] if successes and successes[0] <= began_s and following < len(sent) else began_s
+        if is_charged(fault, faults, onset_s, began_s + length_s):
+            return length_s, round(began_s, 3)
+    return 0.0, fault.began_s
+
+
+def is_charged(fault: FaultSpan, faults: Sequence[FaultSpan], began_s: float, ended_s: float) -> bool:
+    """Whether a gap or lock that overlaps `fault` or its aftermath counts against that fault.
+
+    It counts against the faults that were active or, if there were none, against the one that healed last.
+    """
+    is_superseded = any(other.began_s < ended_s and other.ended_s > fault.ended_s for other in faults)
+    return began_s <= fault.ended_s or not is_superseded
+
+
+def gap_events(
+    gap: Gap | None, lines: Iterable[EventLine], zero_unix_s: float, founder_of: Callable[[int], int]
+) -> tuple[Event, ...]:
+    """Return the Raft events during `gap`, of its partition and of those that were split from it."""
+    if gap is None or gap.began_s is None:
+        return ()
+    events = []
+    for line in lines:
+        at_s = round(line.at_s - zero_unix_s, 3)
+        if founder_of(line.partition) == gap.partition and -CAUSE_S <= at_s - gap.began_s <= gap.ms / 1000:
+            where = "" if line.partition == gap.partition else f" (partition {line.partition})"
+            events.append(Event(at_s=at_s, kind=line.kind, text=line.text + where))
+    return tuple(events)
+
+
+def unexplained(observed: Iterable[FaultSpan], injected: Sequence[FaultSpan]) -> tuple[FaultSpan, ...]:
+    """Return the observed faults, without the outages of processes that were victims of the scenario at the time."""
+    found = []
+    for span in observed:
+        active = [fault for fault in injected if fault.began_s <= span.ended_s and span.began_s <= fault.ended_s]
+        if span.name not in OUTAGES or set(span.victims).difference(*(fault.victims for fault in active)):
+            found.append(span)
+    return tuple(found)
 
 
 def slowest_writes(
@@ -140,16 +185,14 @@ def slowest_writes(
 
 
 def longest_s(moments: Sequence[float], from_s: float, to_s: float) -> float:
-    """Return the longest interval between consecutive sorted `moments` that overlaps the period `from_s` to `to_s`.
+    return max((length_s for length_s, _ in _intervals(moments, from_s, to_s)), default=0.0)
+
+
+def _intervals(moments: Sequence[float], from_s: float, to_s: float) -> list[tuple[float, float]]:
+    """Return the length and start of each interval between sorted `moments` that overlaps `from_s` to `to_s`.
 
     An interval that is open at either end is cut off at the period's boundary.
     """
-    begin = max(0, bisect_right(moments, from_s) - 1)
-    end = bisect_left(moments, to_s)
-    inside = list(moments[begin : end + 1])
-    if not inside:
-        return to_s - from_s
-    longest = max((later - earlier for earlier, later in pairwise(inside)), default=0.0)
-    before = max(0.0, inside[0] - from_s)
-    after = max(0.0, to_s - inside[-1]) if end >= len(moments) else 0.0
-    return max(longest, before, after)
+    begin, end = bisect_right(moments, from_s), bisect_left(moments, to_s)
+    edges = [moments[begin - 1] if begin else from_s, *moments[begin:end], moments[end] if end < len(moments) else to_s]
+    return [(later - earlier, earlier) for earlier, later in pairwise(edges)]

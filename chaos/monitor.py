@@ -1,4 +1,4 @@
-"""Polls the cluster from a separate thread, and records leader changes, splits and replica moves.
+"""Polls the cluster from a separate thread, and records leader changes, splits, moves, faults and Raft events.
 
 Only changes that a node reports are recorded, and reports from an older term are ignored.
 """
@@ -12,11 +12,17 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
+from chaos.metrics import gap_events, unexplained
 from chaos.moves import MoveLog
-from chaos.result import LeaderChange
+from chaos.result import RunResult
 from chaos.splits import SplitLog
 from chaos.targets.base import Target
 from local.status.cluster_status import ClusterStatus
+from testbed.harness.observations import FaultLog, LeaderLog
+from topology.base.addresses import join_address
+from topology.status.raft_events import RaftHistory
+from wire.channels import Channels
+from wire.raft_reports import fetch_raft
 
 POLL_INTERVAL_S = 0.15
 # Short, so that a paused node does not delay the status of the others for long.
@@ -24,9 +30,10 @@ RESPONSE_TIMEOUT_S = 0.4
 END_TIMEOUT_S = 10.0
 
 
-class Monitor:
+class Monitor(LeaderLog):
     def __init__(self, target: Target, emit: Callable[[str, str], None]) -> None:
         """`emit` is called on the monitor's thread, with the kind and the text of an event."""
+        super().__init__()
         self._target = target
         self._ending = threading.Event()
         # `begin` shifts the clock's origin while the polling thread is running.
@@ -34,9 +41,9 @@ class Monitor:
         self._thread = threading.Thread(target=self._run, name="monitor", daemon=True)
         self._zero_s = time.monotonic()
         self._terms_before: dict[int, int] = {}
-        self._terms: dict[int, int] = {}
-        self.leaders: dict[int, str] = {}
-        self.changes: list[LeaderChange] = []
+        self._faults = FaultLog()
+        self._raft = RaftHistory()
+        self._channels = Channels({}, target.roster.access.certificates)
         self.move_log = MoveLog(partial(emit, "move"))
         self.split_log = SplitLog(partial(emit, "split"))
 
@@ -51,7 +58,8 @@ class Monitor:
             moved_s = zero_s - self._zero_s
             self._zero_s = zero_s
             self.changes = [replace(change, at_s=round(change.at_s - moved_s, 3)) for change in self.changes]
-            self._terms_before = dict(self._terms)
+            self._terms_before = dict(self.terms)
+            self._faults = FaultLog()
 
     def stop(self) -> None:
         """Stop the polling thread and poll one last time."""
@@ -59,11 +67,12 @@ class Monitor:
         if self._thread.is_alive():
             self._thread.join(END_TIMEOUT_S)
         self._poll()
+        self._channels.set_addresses({})
 
     @property
     def elections(self) -> int:
         """The number of new terms since `begin`, across all Raft groups."""
-        return sum(max(0, term - self._terms_before.get(group, term)) for group, term in self._terms.items())
+        return sum(max(0, term - self._terms_before.get(group, term)) for group, term in self.terms.items())
 
     def quiet_s(self) -> float:
         """Return the seconds since the last leader change."""
@@ -82,6 +91,12 @@ class Monitor:
                 found.add(self.split_log.founder_of(partition))
         return frozenset(found)
 
+    def annotate(self, result: RunResult) -> RunResult:
+        """Add the faults that the scenario does not explain, and the Raft events of the longest gap."""
+        zero_unix_s = time.time() - time.monotonic() + self._zero_s
+        events = gap_events(result.longest_gap, self._raft.lines(), zero_unix_s, self.split_log.founder_of)
+        return replace(result, observed_faults=unexplained(self._faults.spans(), result.faults), gap_events=events)
+
     def _run(self) -> None:
         while not self._ending.wait(POLL_INTERVAL_S):
             self._poll()
@@ -90,20 +105,19 @@ class Monitor:
         status = self._target.status(RESPONSE_TIMEOUT_S)
         with self._lock:
             self._note(status)
+        # Skip the nodes that did not respond, so that a poll does not wait for them twice.
+        up = [node.id for node in status.nodes if node.up]
+        self._channels.set_addresses({node: join_address(*self._target.grpc_address(node)) for node in up})
+        for reply in fetch_raft(self._channels, status.cluster_id, RESPONSE_TIMEOUT_S, self._raft.request_for).values():
+            self._raft.add(reply)
 
     def _note(self, status: ClusterStatus) -> None:
         at_s = round(time.monotonic() - self._zero_s, 3)
         self.move_log.note(self._target.roster.layout, at_s)
         self.split_log.note(self._target.roster.layout, at_s)
+        self._faults.note_nodes(status.nodes, at_s, ignored_ids=("chaos-",))
+        self.note_leaders(status.partitions, at_s)
         for row in status.partitions:
-            known = self._terms.get(row.id, -1)
-            # A leader that resumes after a pause may briefly report its old term.
-            if row.term < known:
-                continue
-            self._terms[row.id] = row.term
             if row.leader:
                 # A new partition starts in its parent's term.
                 self._terms_before.setdefault(row.id, row.term)
-            if self.leaders.get(row.id) != row.leader:
-                self.leaders[row.id] = row.leader
-                self.changes.append(LeaderChange(at_s=at_s, partition=row.id, leader=row.leader, term=row.term))

@@ -14,6 +14,8 @@ from pydantic import TypeAdapter, computed_field
 
 from testbed.reports.machine_load import MachineLoad
 from testbed.reports.results import read_result
+from testbed.reports.timeline import FaultSpan as FaultSpan
+from testbed.reports.timeline import LeaderChange as LeaderChange
 
 # The version of result.json. A file with another version is rejected instead of being misread.
 FORMAT = 1
@@ -34,17 +36,6 @@ _TIMING = frozenset(
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class FaultSpan:
-    name: str  # the fault's type, such as kill or pause
-    victim: str  # a description of the victims, such as "n2" or "n1 | n2, n3"
-    began_s: float
-    ended_s: float
-    detail: str = ""
-    victims: tuple[str, ...] = ()  # the names of the affected processes
-    label: str = ""  # the fault's `name:` in the scenario
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
 class Sample:
     """The operations of one kind that ended within one time interval."""
 
@@ -59,16 +50,6 @@ class Sample:
     max_ms: float
     not_sent: int = 0  # never reached a router
     throttled: int = 0  # included in `failed`
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class LeaderChange:
-    """The leader of a partition from `at_s` on, or "" if it has none. Partition 0 is the catalog."""
-
-    at_s: float
-    partition: int
-    leader: str
-    term: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -159,6 +140,7 @@ class Gap:
     fault: int  # index in RunResult.faults
     ms: float
     led_by_victim: bool  # whether a victim was the partition's leader
+    began_s: float | None = None  # None in the results of earlier versions
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -252,6 +234,7 @@ class RunResult:
     logs: tuple[str, ...] = ()
     # Why the run was aborted, for example because the cluster did not start. Empty if it ran to the end.
     broke: str = ""
+    traffic_file: str = ""  # the output of the application, or the report of the load
     # None if the scenario has no transactions.
     locks: Locks | None = None
     # Empty if there was only one region.
@@ -262,6 +245,10 @@ class RunResult:
     # The AZ of each node that the scenario added. The initial nodes are in `cluster.nodes`.
     added_nodes: dict[str, str] = field(default_factory=dict)
     splits: tuple[Split, ...] = ()
+    # Faults that polling revealed, and that none of `faults` explains.
+    observed_faults: tuple[FaultSpan, ...] = ()
+    # The Raft events of the partition with the longest gap, during that gap.
+    gap_events: tuple[Event, ...] = ()
 
     @computed_field  # type: ignore[prop-decorator]
     @property
@@ -286,6 +273,10 @@ class RunResult:
     def node_zones(self) -> dict[str, str]:
         """The AZ of every node that was in the cluster at any time."""
         return self.cluster.nodes | self.added_nodes
+
+    @property
+    def longest_gap(self) -> Gap | None:
+        return max(self.gaps, key=lambda gap: gap.ms, default=None)
 
     def missed(self, category: str) -> list[str]:
         return list(dict.fromkeys(one.name for one in self.expectations if one.category == category and not one.held))

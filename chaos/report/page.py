@@ -8,10 +8,12 @@ from __future__ import annotations
 from typing import Any
 
 from chaos.report import figures, regions
+from chaos.report.titles import limit_text, title_of
 from chaos.result import Gap, RunResult
 from chaos.splits import AROUND_S
 from testbed.histories.percentiles import percentile
 from testbed.reports.page import draw
+from testbed.reports.timeline import COLORS
 
 EVENTS_SHOWN_MAX = 2000
 HEADLINES = {"passed": "PASSED", "slow": "CORRECT BUT SLOW", "undecided": "UNDECIDED", "failed": "FAILED"}
@@ -23,7 +25,6 @@ def render(result: RunResult) -> str:
     for name, make in (("staleness", figures.staleness), ("gaps", figures.gaps), ("regions", regions.lag_chart)):
         if (figure := make(result)) is not None:
             charts[name] = figure
-    kinds = figures.kinds_of(result.samples)
     return draw(
         "chaos.report",
         charts,
@@ -31,22 +32,19 @@ def render(result: RunResult) -> str:
         status=status_of(result),
         headline=HEADLINES[status_of(result)],
         summary=summary(result),
-        kind_colors={kind: figures.kind_color(kind, kinds) for kind in kinds},
-        gap_colors={kind: figures.kind_color(kind, figures.gap_kinds(result)) for kind in figures.gap_kinds(result)},
-        node_colors=figures.node_colors(result),
-        zone_colors={
-            row.az: figures.COLORS[number % len(figures.COLORS)] for number, row in enumerate(result.staleness)
-        },
-        failed_color=figures.FAILED_COLOR,
-        not_sent_color=figures.NOT_SENT_COLOR,
-        unknown_color=figures.UNKNOWN_COLOR,
-        throttled_color=figures.THROTTLED_COLOR,
+        kind_colors=figures.kind_colors(result.samples),
+        gap_colors=figures.kind_colors(result.gaps),
+        timeline=figures.timeline_of(result),
+        zone_colors={row.az: COLORS[number % len(COLORS)] for number, row in enumerate(result.staleness)},
+        error_colors=figures.ERROR_COLORS,
         split_color=figures.SPLIT_COLOR,
         around_s=f"{AROUND_S:g}",
         gap_rows=gap_rows(result.gaps),
         region_colors=regions.region_colors(result),
         lag_rows=regions.lag_rows(result),
-        elections=len(_elections(result)),
+        gap_text=longest_gap_text(result),
+        title_of=title_of,
+        limit_text=limit_text,
         events=result.events[:EVENTS_SHOWN_MAX],
         events_left=max(0, len(result.events) - EVENTS_SHOWN_MAX),
         seconds_text=_seconds,
@@ -65,11 +63,11 @@ def summary(result: RunResult) -> list[tuple[str, str, str]]:
     checks = [one.name for one in result.verdicts if not one.held]
     checks += ["the run ended early"] if result.broke else result.missed("correctness")
     if result.missed("effect") and not result.broke:
-        checks.append(f"the faults had too little effect ({', '.join(result.missed('effect'))})")
+        checks.append(f"the faults had too little effect ({', '.join(map(title_of, result.missed('effect')))})")
     limits = result.missed("timing") if result.timing == "missed" else []
     lines: list[tuple[str, str, str]] = [
-        ("correctness", result.correctness, ", ".join(checks)),
-        ("timing", result.timing, ", ".join(limits)),
+        ("correctness", result.correctness, ", ".join(map(title_of, checks))),
+        ("timing", result.timing, ", ".join(map(title_of, limits))),
     ]
     if result.machine_load is not None and result.machine_load.overloaded:
         advice = ". Repeat the run on an idle or larger machine before you trust its timing" if limits else ""
@@ -85,25 +83,24 @@ def gap_rows(gaps: tuple[Gap, ...]) -> list[dict[str, Any]]:
     rows = []
     for (kind, led), own in sorted(groups.items(), key=lambda one: (one[0][0], not one[0][1])):
         own.sort()
-        rows.append(
-            {
-                "kind": kind,
-                "led": led,
-                "count": len(own),
-                "p50": percentile(own, 0.5),
-                "p99": percentile(own, 0.99),
-                "max": own[-1],
-            }
-        )
+        times = {"p50": percentile(own, 0.5), "p99": percentile(own, 0.99), "max": own[-1]}
+        rows.append({"kind": kind, "led": led, "count": len(own), **times})
     return rows
 
 
-def _elections(result: RunResult) -> set[tuple[int, int]]:
-    """Return the (partition, term) of each term that began during the run."""
-    before: dict[int, int] = {}
-    for change in sorted(result.leaders, key=lambda one: one.at_s):
-        before.setdefault(change.partition, change.term)
-    return {(change.partition, change.term) for change in result.leaders if change.term > before[change.partition]}
+def longest_gap_text(result: RunResult) -> str | None:
+    """Describe the longest gap and the faults that were active during it, if the result says when it began."""
+    gap = result.longest_gap
+    if gap is None or gap.began_s is None:
+        return None
+    ended_s = gap.began_s + gap.ms / 1000
+    faults = [result.faults[other.fault] for other in result.gaps if (other.began_s, other.ms) == (gap.began_s, gap.ms)]
+    faults += [fault for fault in result.observed_faults if fault.began_s < ended_s and gap.began_s < fault.ended_s]
+    when = [f"{'after' if fault.ended_s < gap.began_s else 'during'} “{fault.name} {fault.victim}”" for fault in faults]
+    return (
+        f"No {title_of(gap.kind)} probe of partition {gap.partition} succeeded for {gap.ms:,.0f} ms, "
+        f"from {gap.began_s:.2f} s to {ended_s:.2f} s, {' and '.join(dict.fromkeys(when))}."
+    )
 
 
 def _seconds(value: float) -> str:

@@ -9,10 +9,11 @@ from html import escape
 from typing import Any
 
 from chaos.region_lag import by_pair
-from chaos.report.figures import COLORS, fault_shades, time_span
+from chaos.report.figures import time_span, timeline_of
 from chaos.result import RunResult
 from testbed.histories.percentiles import percentile
 from testbed.reports.charts import Figure, line, stacked
+from testbed.reports.timeline import COLORS
 
 _ROW_PX = 110
 
@@ -30,13 +31,13 @@ def lag_chart(result: RunResult) -> Figure | None:
     axes = {name: f"y{number}" if number > 1 else "y" for number, name in enumerate(colors, start=1)}
     traces = []
     for (source, target), own in by_pair(result.region_lags).items():
-        name = f"{target} behind {source}"
-        placed = {"yaxis": axes[target], "hovertemplate": f"{escape(name)}: %{{y}} s at %{{x:.1f}} s<extra></extra>"}
+        name, x = f"{target} behind {source}", [lag.at_s for lag in own]
         for is_answered, dash in ((True, "solid"), (False, "dot")):
             behind_s = [one.behind_ms / 1000 if one.is_answered == is_answered else None for one in own]
-            traces.append(line(name, [one.at_s for one in own], behind_s, colors[source], dash=dash) | placed)
+            trace = line(name, x, behind_s, "%{y} s at %{x:.1f} s", colors[source], dash=dash)
+            traces.append(trace | {"yaxis": axes[target]})
     layout = stacked({f"{escape(name)}: seconds behind": _ROW_PX for name in colors}, time_span(result))
-    return {"data": traces, "layout": layout | {"shapes": fault_shades(result)}}
+    return {"data": traces, "layout": layout | {"shapes": timeline_of(result).fault_shades()}}
 
 
 def lag_rows(result: RunResult) -> list[dict[str, Any]]:

@@ -12,12 +12,16 @@ from rich.text import Text
 
 from chaos.clients.log import CallOutcome, Operation
 from chaos.metrics import KINDS
+from chaos.report.page import longest_gap_text
+from chaos.report.titles import limit_text, title_of
 from chaos.result import Event, RunResult
 from chaos.runner import RunProgress
 from local.base.text_tables import FittedTable
 from testbed.histories.percentiles import percentile
+from testbed.reports.timeline import lane_name
 
 WINDOW_S = 2.0
+GAP_EVENTS_SHOWN_MAX = 8
 REFRESHES_PER_S = 4
 COLOURS = {"fault": "red", "heal": "green", "error": "bold red", "process": "yellow", "move": "cyan", "split": "cyan"}
 
@@ -56,7 +60,7 @@ class ChaosDisplay:
         head = f"{live.phase}; {max(0.0, now_s):.0f} s of {live.seconds:.0f} s"
         if live.monitor is None:
             return Text(live.phase)
-        figures = ("per s", "errors", "p50 ms", "p99 ms")
+        figures = ("successful/s", "errors", "p50 ms", "p99 ms")
         table = FittedTable("", *figures, numbers=figures, lines=False)
         recent = _recent(live.log.operations, now_s - WINDOW_S)
         for kind in KINDS:
@@ -64,13 +68,15 @@ class ChaosDisplay:
             times = sorted((one.ended_s - one.began_s) * 1000 for one in own if one.outcome is CallOutcome.OK)
             errors = sum(one.outcome is not CallOutcome.OK for one in own)
             table.add_row(
-                kind,
-                f"{len(own) / WINDOW_S:.0f}",
+                title_of(kind),
+                f"{len(times) / WINDOW_S:.0f}",
                 f"[red]{errors}[/]" if errors else "0",
                 f"{percentile(times, 0.5):.1f}",
                 f"{percentile(times, 0.99):.1f}",
             )
-        leaders = " ".join(f"{part}:{leader or '-'}" for part, leader in sorted(live.monitor.leaders.items()))
+        leaders = ", ".join(
+            f"{lane_name(part)} {node or 'none'}" for part, node in sorted(live.monitor.leaders.items())
+        )
         return Group(Text(head, style="bold"), table, Text(f"leaders  {leaders}"))
 
 
@@ -85,29 +91,33 @@ def _recent(operations: list[Operation], since_s: float) -> list[Operation]:
 
 def check_table(result: RunResult) -> FittedTable:
     title = f"{result.scenario}, seed {result.seed}"
-    table = FittedTable("", "check", "expected", "found", title=title, wraps=("check", "found"), drops=("expected",))
+    table = FittedTable("", "check", "found", title=title, wraps=("check", "found"))
     for verdict in result.verdicts:
         found = verdict.detail if verdict.held else "\n".join(verdict.violations) or verdict.detail
-        table.add_row(
-            _mark(verdict.held, "" if verdict.decided else "undecided"), verdict.name, "no violation", escape(found)
-        )
+        mark = _mark(verdict.held, "" if verdict.decided else "undecided")
+        table.add_row(mark, title_of(verdict.name), escape(found))
     for line in result.expectations:
-        table.add_row(
-            _mark(line.held, "" if line.category == "correctness" else "missed"),
-            line.name,
-            escape(line.wanted),
-            escape(line.measured),
-        )
+        mark = _mark(line.held, "" if line.category == "correctness" else "missed")
+        table.add_row(mark, escape(f"{title_of(line.name)}: {limit_text(line.wanted)}"), escape(line.measured))
     return table
 
 
+def show_longest_gap(console: Console, result: RunResult) -> None:
+    """Print the longest gap, with the first and last of its Raft events."""
+    if text := longest_gap_text(result):
+        lines = [f"{event.at_s:8.2f} s  {event.text}" for event in result.gap_events]
+        if len(lines) > GAP_EVENTS_SHOWN_MAX:
+            lines[GAP_EVENTS_SHOWN_MAX // 2 : -GAP_EVENTS_SHOWN_MAX // 2] = [f"{'...':>10}  (more in the report)"]
+        console.print(escape("\n".join([f"Longest gap: {text}", *lines])), soft_wrap=True)
+
+
 def total_table(result: RunResult) -> FittedTable:
-    headings = ("ok", "refused", "unknown", "not sent", "p50 ms", "p99 ms", "max ms")
+    headings = ("successful", "refused", "unknown", "not sent", "p50 ms", "p99 ms", "max ms")
     table = FittedTable("", *headings, numbers=headings, lines=False)
     for total in result.totals:
         figures = (total.ok, total.failed, total.unknown, total.not_sent)
         times = (total.p50_ms, total.p99_ms, total.max_ms)
-        table.add_row(total.kind, *map(str, figures), *(f"{value:.1f}" for value in times))
+        table.add_row(title_of(total.kind), *map(str, figures), *(f"{value:.1f}" for value in times))
     return table
 
 

@@ -12,9 +12,9 @@ from local.base.text_tables import FittedTable
 from runtime.plurals import counted
 from testbed.load import saved
 from testbed.load.compare import Comparison
-from testbed.load.result import ALL, NOT_SENT, KindTotal, LoadResult
+from testbed.load.result import NOT_SENT, KindTotal, LoadResult, error_rows
 
-ERRORS_SHOWN = 10
+ERRORS_SHOWN, FAULTS_SHOWN = 10, 5
 SIGNIFICANCE_TEXTS = {True: "[bold]yes[/]", False: "no", None: "runs too short"}
 
 
@@ -45,6 +45,7 @@ def show_result(found: LoadResult, folder: Path) -> None:
         )
         for line in checked.examples:
             say(f"  {line}")
+    _show_cluster(found)
     if found.machine_load is not None and found.machine_load.overloaded:
         say(f"machine   overloaded: {found.machine_load}. Latencies include time spent waiting for a CPU.")
     if found.interrupted:
@@ -53,10 +54,21 @@ def show_result(found: LoadResult, folder: Path) -> None:
     say(f"report    {folder / saved.REPORT}")
 
 
+def _show_cluster(found: LoadResult) -> None:
+    if found.cluster is None:
+        say(f"cluster   not watched for faults and elections: {found.unwatched_reason}")
+        return
+    size = f"{counted(len(found.cluster.nodes), 'node')}, {counted(found.cluster.partitions, 'partition')}"
+    events = f"{counted(len(found.faults), 'fault')} and {counted(len(found.timeline.elections), 'election')}"
+    say(f"cluster   {size}, durability: {found.cluster.durability}; {events} observed")
+    for fault in found.faults[:FAULTS_SHOWN]:
+        say(f"          {fault.began_s:.1f} s to {fault.ended_s:.1f} s: {fault.name} ({fault.victim})")
+
+
 def total_table(result: LoadResult) -> FittedTable:
     """Build a table of the rate and latencies of each operation."""
     headings = (
-        "done",
+        "successful",
         "per s",
         "mean ms",
         "p50",
@@ -68,7 +80,7 @@ def total_table(result: LoadResult) -> FittedTable:
         *throttling_cells(result.all, result.all),
         *(["not sent"] if result.all.not_sent else []),
     )
-    table = FittedTable("", *headings, numbers=headings, drops=("mean ms", "p90", "done", "p99.9"), lines=False)
+    table = FittedTable("", *headings, numbers=headings, drops=("mean ms", "p90", "successful", "p99.9"), lines=False)
     for one in (total for total in result.totals if total.kind != NOT_SENT):
         times = (one.mean_ms, one.p50_ms, one.p90_ms, one.p99_ms, one.p999_ms, one.max_ms)
         errors = [f"[red]{one.error_count:,}[/]" if one.error_count else "0"]
@@ -114,15 +126,7 @@ def contention_table(result: LoadResult) -> FittedTable:
 
 def error_lines(totals: tuple[KindTotal, ...], messages: dict[str, str]) -> list[str]:
     """Return a line for each error code, most frequent first, with its count and its first message."""
-    rows = sorted(
-        (
-            (count, one.kind, code)
-            for one in totals
-            if one.kind != ALL
-            for code, count in one.unthrottled_errors.items()
-        ),
-        reverse=True,
-    )
+    rows = error_rows(totals)
     lines = [
         f"{count:8,} {kind}: {code}" + (f" ({messages[code][:120]})" if code in messages else "")
         for count, kind, code in rows[:ERRORS_SHOWN]

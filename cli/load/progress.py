@@ -60,13 +60,15 @@ class LoadDisplay:
         return f"running: {min(at_s, plan.seconds):.0f} s of {plan.seconds:g} s"
 
     def _recent(self) -> dict[str, Slice]:
-        return self._run.totals.last(WINDOW_SECONDS)
+        # The second before the current one may not have been reported yet.
+        current = int((now() - self._run.began_s - self._run.plan.warmup_s) // 1)
+        return self._run.totals.last(WINDOW_SECONDS, due=current - 2)
 
     def _line(self) -> str:
         if self._run.phase != "running":
             return self._head()
         one = kind_total(ALL, self._recent()[ALL], WINDOW_SECONDS)
-        if not (one.done or one.throttling_reasons):
+        if not (one.done or one.failed or one.throttling_reasons):
             return self._head()
         parts = [f"{one.per_s:.0f}/s", f"p50 {one.p50_ms:.1f} ms", f"p99 {one.p99_ms:.1f} ms"]
         parts.append(f"{one.failed - one.throttled_count} errors")

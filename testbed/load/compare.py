@@ -105,12 +105,8 @@ def compare(first: LoadResult, second: LoadResult) -> Comparison:
 
 
 def _samples(run: LoadResult, kind: str, of_second: Callable[[Second], float]) -> list[float]:
-    """Sample a metric from each complete measured second in which an operation of this kind succeeded."""
-    return [
-        of_second(one)
-        for one in run.series
-        if one.kind == kind and one.done and one.second >= 0 and one.second + 1 <= run.seconds
-    ]
+    """Sample a metric from each measured second. A second without a success has a rate of 0, but no latency."""
+    return [of_second(row) for row in run.seconds_of(kind) if row.done or of_second is _rate]
 
 
 def differ(first: Sequence[float], second: Sequence[float]) -> bool | None:

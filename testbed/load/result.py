@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import csv
 import io
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
 from typing import NamedTuple
 
@@ -15,6 +15,7 @@ from pydantic import TypeAdapter
 
 from testbed.reports.machine_load import MachineLoad
 from testbed.reports.results import ResultUnreadable, read_result
+from testbed.reports.timeline import FaultSpan, LeaderChange, Timeline
 
 # The version of result.json. Files with another version are rejected instead of being misread.
 FORMAT = 1
@@ -156,6 +157,18 @@ class Throttling(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Cluster:
+    """The cluster at the start of the run. `compiled` and `versions` cover the nodes that responded."""
+
+    nodes: dict[str, str]  # the AZ of each node
+    routers: dict[str, str]
+    partitions: int
+    durability: str
+    compiled: dict[str, bool]
+    versions: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class LoadResult:
     format: int = FORMAT
     workload: str
@@ -188,6 +201,22 @@ class LoadResult:
     # The command that shows which limit the table reached. Empty if the table was deleted or is not in a cluster that
     # the user runs.
     keys_command: str = ""
+    # None if the cluster was not watched, in which case `unwatched_reason` says why.
+    cluster: Cluster | None = None
+    unwatched_reason: str | None = "this result was saved by an earlier version"
+    faults: tuple[FaultSpan, ...] = ()
+    leaders: tuple[LeaderChange, ...] = ()
+
+    @property
+    def timeline(self) -> Timeline:
+        span_s = min([0, *(row.second for row in self.series)]), max(self.seconds, 1.0)
+        return Timeline(span_s, self.faults, self.leaders, self.cluster.nodes if self.cluster else {})
+
+    def seconds_of(self, kind: str, first: int = 0) -> list[Second]:
+        """Return a row for every complete second from `first` on. `series` omits those in which nothing ended."""
+        known = {row.second: row for row in self.series if row.kind == kind}
+        idle = Second(second=0, kind=kind, done=0, failed=0, p50_ms=0, p99_ms=0, max_ms=0)
+        return [known.get(second) or replace(idle, second=second) for second in range(first, int(self.seconds))]
 
     @property
     def all(self) -> KindTotal:
@@ -202,6 +231,12 @@ class LoadResult:
             for reason in one.throttling_reasons
         ]
         return sorted(rows, reverse=True)
+
+
+def error_rows(totals: tuple[KindTotal, ...]) -> list[tuple[int, str, str]]:
+    """Return the count, kind of operation and code of each error other than throttling, the most frequent first."""
+    rows = [(count, total.kind, code) for total in totals for code, count in total.unthrottled_errors.items()]
+    return sorted((row for row in rows if row[1] != ALL), reverse=True)
 
 
 _ADAPTER = TypeAdapter(LoadResult)

@@ -10,6 +10,7 @@ import asyncio
 import os
 import platform
 import tempfile
+import threading
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -35,6 +36,7 @@ from testbed.load.throttling import is_capacity_limit
 from testbed.load.totals import Totals
 from testbed.load.values import Values
 from testbed.load.verify import Reader
+from testbed.load.watch import ClusterWatch
 from testbed.load.worker_config import WorkerConfig
 from testbed.load.worker_pool import PoolFailed, WorkerPool
 from testbed.load.workload import TableOptions, Workload
@@ -163,10 +165,13 @@ class Run:
         began_at = datetime.now(UTC).isoformat(timespec="seconds")
         self.began_s = now() + HEAD_START_S
         self.phase = "running"
+        ended = threading.Event()
+        watch = ClusterWatch(plan.cluster, self.began_s + plan.warmup_s, ended) if plan.cluster else None
         machine = MachineWatch(owns_cluster=False)
         try:
             await self._pool.run(self.began_s)
         finally:
+            ended.set()
             machine_load = machine.stop()
         verification = None
         if plan.verify:
@@ -183,7 +188,7 @@ class Run:
         # cluster: elsewhere, a table may cost money.
         if plan.cluster is not None and any(map(is_capacity_limit, result.all.throttling_reasons)):
             self.keeps_table = True
-        return result
+        return await asyncio.to_thread(watch.annotate, result) if watch else result
 
     def _config(self, number: int, ledger: Path | None) -> WorkerConfig:
         plan = self.plan
@@ -253,4 +258,5 @@ class Run:
             contention=self.totals.contention(),
             machine_load=machine_load,
             table=plan.table,
+            unwatched_reason="the run used --endpoint, and only a Trizone cluster selected with --data can be watched",
         )

@@ -55,11 +55,15 @@ class Totals:
             row, before = _second(number, kind, one), self._rows.get((number, kind))
             self._rows[number, kind] = row if before is None else _joined(before, row)
 
-    def last(self, seconds: int) -> dict[str, Slice]:
-        """Return the sums over the most recent `seconds` seconds, for each kind and in total."""
+    def last(self, seconds: int, due: int) -> dict[str, Slice]:
+        """Return the sums over the most recent `seconds` seconds, for each kind and in total.
+
+        Workers do not report a second in which nothing ended, so a missing second up to `due` counts as empty.
+        """
         found: dict[str, Slice] = {}
-        for number in sorted(self._recent)[-seconds:]:
-            for kind, one in self._recent[number].items():
+        newest = max([due, *self._recent])
+        for number in range(newest - seconds + 1, newest + 1):
+            for kind, one in self._recent.get(number, {}).items():
                 found.setdefault(kind, Slice()).add(one)
         return with_total(found)
 

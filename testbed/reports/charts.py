@@ -49,25 +49,28 @@ def stacked(rows: Mapping[str, int], span_s: tuple[float, float]) -> dict[str, A
             "zeroline": False,
             "fixedrange": True,
         }
-        layout["annotations"].append(_row_name(name, top / total))
+        layout["annotations"].append(label(name, x=0, y=top / total, yshift=3))
         top -= height + _ROW_GAP_PX
     return layout
 
 
-def _row_name(name: str, top: float) -> dict[str, Any]:
-    return {
-        "text": name,
-        "xref": "paper",
-        "yref": "paper",
-        "x": 0,
-        "y": top,
-        "xanchor": "left",
-        "yanchor": "bottom",
-        "yshift": 3,
-        "showarrow": False,
-        "align": "left",
-        "font": {"size": 12},
+def label(text: str, **placement: Any) -> dict[str, Any]:
+    """Build an annotation that is placed by its lower left corner."""
+    anchors = {"xref": "paper", "yref": "paper", "xanchor": "left", "yanchor": "bottom"}
+    return {"text": text, "showarrow": False, "font": {"size": 12}} | anchors | placement
+
+
+def single(traces: list[Trace], titles: tuple[str, str], xaxis: dict[str, Any], yaxis: dict[str, Any]) -> Figure:
+    """Build a chart with one pair of axes. `titles` names the x axis and the y axis."""
+    layout = {
+        "height": 300,
+        "margin": {"l": 60, "r": 12, "t": 12, "b": 48},
+        "showlegend": False,
+        "hovermode": "closest",
+        "xaxis": {"title": {"text": titles[0]}, "zeroline": False, "automargin": True} | xaxis,
+        "yaxis": {"title": {"text": titles[1]}, "rangemode": "tozero", "fixedrange": True} | yaxis,
     }
+    return {"data": traces, "layout": layout}
 
 
 def logarithmic(traces: Iterable[Trace], axis: str) -> dict[str, Any]:
@@ -81,14 +84,22 @@ def logarithmic(traces: Iterable[Trace], axis: str) -> dict[str, Any]:
     return {"type": "log", "tickvals": ticks, "ticktext": [f"{tick:,g}" if tick < 1 else f"{tick:,}" for tick in ticks]}
 
 
-def line(name: str, x: Sequence[float], y: Sequence[float | None], color: str, **style: Any) -> Trace:
-    """Build a line trace. A None in `y` leaves a gap."""
-    return {
-        "type": "scatter",
-        "mode": "lines",
-        "name": escape(name),
-        "x": list(x),
-        "y": [None if value is None else round(value, 2) for value in y],
-        "line": {"color": color, "width": 1.6, **style},
-        "connectgaps": False,
-    }
+def dots(name: str, x: Sequence[object], y: Sequence[object], hover: str, **marker: Any) -> Trace:
+    """Build a trace of markers. `hover` is the plotly template that follows the name in a tooltip."""
+    return _trace(name, x, y, hover) | {"type": "scatter", "mode": "markers", "marker": marker}
+
+
+def bars(name: str, x: Sequence[object], y: Sequence[object], hover: str, color: str | list[str]) -> Trace:
+    return _trace(name, x, y, hover) | {"type": "bar", "marker": {"color": color, "line": {"width": 0}}}
+
+
+def line(name: str, x: Sequence[float], y: Sequence[float | None], hover: str, color: str, **style: Any) -> Trace:
+    """Build a line trace. A None in `y` leaves a gap, and a value between two gaps is drawn as a dot."""
+    padded = [None, *(value and round(value, 2) for value in y), None]
+    sizes = [3 if padded[place] is None and padded[place + 2] is None else 0 for place in range(len(y))]
+    trace = dots(name, x, padded[1:-1], hover, size=sizes, opacity=1, line={"width": 0})
+    return trace | {"mode": "lines+markers", "line": {"color": color, "width": 1.6, **style}, "connectgaps": False}
+
+
+def _trace(name: str, x: Sequence[object], y: Sequence[object], hover: str) -> Trace:
+    return {"name": escape(name), "x": x, "y": y, "hovertemplate": f"{escape(name)}: {hover}<extra></extra>"}

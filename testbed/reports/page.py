@@ -16,7 +16,7 @@ from jinja2 import DictLoader, Environment, StrictUndefined, Template
 from runtime.plurals import counted
 
 PAGE = "page.html.j2"  # the default template in the caller's package
-FRAME = "frame.html.j2"
+SHARED = ("frame.html.j2", "timeline.html.j2")
 # The charts use only lines and bars. The full plotly.js is four times as large and would be embedded in every page.
 LIBRARY = "plotly-basic.min.js"
 
@@ -37,7 +37,7 @@ def _script_safe(document: object) -> str:
 
 @cache
 def _template(package: str, page: str) -> Template:
-    sources = {name: _text(where, name) for where, name in (("testbed.reports", FRAME), (package, page))}
+    sources = {name: _text("testbed.reports", name) for name in SHARED} | {page: _text(package, page)}
     environment = Environment(
         loader=DictLoader(sources), autoescape=True, undefined=StrictUndefined, trim_blocks=True, lstrip_blocks=True
     )

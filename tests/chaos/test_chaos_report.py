@@ -41,6 +41,7 @@ from scripts.generate_chaos_page import picture, row, with_rows
 from testbed.reports.charts import logarithmic
 from testbed.reports.machine_load import MachineLoad
 from testbed.reports.page import LIBRARY
+from testbed.reports.timeline import LABEL_LETTER_SHARE
 
 pytestmark = pytest.mark.unit
 
@@ -157,7 +158,7 @@ def test_the_page_says_everything_that_a_reader_needs() -> None:
         "2 nodes, 1 router, 2 partitions",
         "linearizable",
         "8,007 calls on 18 keys",
-        "write_gap_ms: p99 at most 1000 ms",
+        "time without a successful write: at most 1000 ms in 99% of cases",
         "640 ms",
         "n1 (az-a)",
         "12 (1.2 %)",
@@ -254,7 +255,7 @@ def test_bands_of_faults_have_names_that_do_not_lie_upon_each_other() -> None:
     assert 0 < len(many) < 100
     positions = sorted((label["yshift"], label["x"]) for label in many)
     gaps = [there - here for (line, here), (other, there) in itertools.pairwise(positions) if line == other]
-    assert min(gaps) >= 2 * figures.LABEL_LETTER_SHARE * (end - start) - 1e-9
+    assert min(gaps) >= 2 * LABEL_LETTER_SHARE * (end - start) - 1e-9
 
 
 @pytest.mark.parametrize(
@@ -322,7 +323,7 @@ def test_a_missed_time_limit_on_a_busy_machine_is_not_reported_as_a_failure(tmp_
     assert ended.code == 1
     for text in (" ".join(ended.out.split()), Page((tmp_path / "report.html").read_text()).text):
         assert "CORRECT BUT SLOW" in text
-        assert re.search("correctness:? passed.* timing:? missed.* write_gap_ms.* overloaded", text, re.IGNORECASE)
+        assert re.search("correctness:? passed.* timing:? missed.* successful write.* overloaded", text, re.IGNORECASE)
         assert "99% busy (other programs used 62%)" in text
         assert re.search("not sent.* 777", text)
         assert not re.search("FAILED|✗", text)
@@ -402,7 +403,7 @@ def test_moves_are_shown_on_the_timeline_and_in_tables(tmp_path: Path) -> None:
     plotly.graph_objects.Figure(chart)
     (bars,) = (trace for trace in chart["data"] if trace["yaxis"] == "y5")
     assert (bars["base"], bars["x"], bars["y"]) == ([3.5], [8.5], ["p2"])
-    assert bars["marker"]["color"] == [figures.node_colors(moved)["n4"]]
+    assert bars["marker"]["color"] == [figures.timeline_of(moved).node_colors["n4"]]
     assert "<" not in bars["text"][0]
     assert chart["layout"]["xaxis"]["range"][1] == 12.0
     assert {HOSTILE, "completed", "n4 in az-a"} <= set(Page(render(moved)).texts)

@@ -129,7 +129,7 @@ def test_a_long_run_keeps_rows_instead_of_histograms_and_loses_nothing_that_come
             recorder.done("read", second + 0.1, second + 0.2 + position / 10)
         for event in recorder.take(float("inf")):
             totals.add(event)
-    assert totals.last(100)["read"].latencies.count < 100
+    assert totals.last(100, due=0)["read"].latencies.count < 100
     rows = {one.second: one.done for one in totals.series() if one.kind == "read"}
     assert rows == dict.fromkeys(range(40), 4) | {3: 8}
     assert totals.summary(40.0)[0].done == 164

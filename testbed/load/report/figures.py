@@ -7,12 +7,12 @@ operation has the same color in every chart and every run.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from html import escape
 
 from testbed.load.histogram import Latencies
 from testbed.load.result import ALL, NOT_SENT, KindTotal, LoadResult, Second
 from testbed.load.workload import Operations
-from testbed.reports.charts import Figure, Trace, line, logarithmic, stacked
+from testbed.reports.charts import Figure, Trace, bars, line, logarithmic, single, stacked
+from testbed.reports.timeline import RATE_HOVER, rate_and_latency, shade
 
 # The Okabe-Ito palette without black and yellow, plus some of Tol's muted colors.
 _COLORS = (
@@ -24,7 +24,7 @@ OTHER_COLOR = "#8A8F98"
 # In a comparison, the first run has a dashed line.
 RUN_COLOR, FIRST_STYLE = "#0072B2", {"dash": "dash"}
 WARMUP_FILL = "rgba(138, 143, 152, 0.16)"
-_RATE_PX, _LATENCY_PX, _ERRORS_PX = 190, 220, 90
+_RATE_PX = 190
 # The rows of bars in the timeline.
 _COUNTS: dict[str, Callable[[Second], int]] = {
     "errors": lambda one: one.failed - one.throttled,
@@ -44,63 +44,21 @@ def timeline(result: LoadResult) -> Figure:
     """Chart the rate, latency, errors and throttling of each kind of operation on a shared time axis."""
     traces: list[Trace] = []
     kinds = sorted({one.kind for one in result.series} - {ALL, NOT_SENT})
-    # Omit an incomplete last second, which would look like a drop in throughput.
-    series = [one for one in result.series if one.second + 1 <= result.seconds]
-    by_kind = {kind: [one for one in series if one.kind == kind] for kind in kinds}
+    first = int(result.timeline.span_s[0])
+    by_kind = {kind: result.seconds_of(kind, first) for kind in kinds}
     for kind, own in by_kind.items():
-        traces += _of_kind(kind, own)
-    rows = {"operations per second": _RATE_PX, "latency, ms (p99 solid, p50 dotted)": _LATENCY_PX}
-    for what, count in _COUNTS.items():
-        axis = f"y{len(rows) + 1}"
-        if bars := [_bars(kind, own, what, axis) for kind, own in by_kind.items() if any(map(count, own))]:
-            traces += bars
-            rows[f"{what} per second"] = _ERRORS_PX
-    first = min((one.second for one in series), default=0)
-    layout = stacked(rows, (first, max(result.seconds, 1.0)))
-    layout["yaxis2"] |= logarithmic(traces, "y2")
+        points = [(row.second + 0.5, row.done, row.p50_ms, row.p99_ms, row.max_ms) for row in own]
+        traces += rate_and_latency(kind, kind_color(kind), points)
+    shown = [what for what, count in _COUNTS.items() if any(count(row) for own in by_kind.values() for row in own)]
+    for number, what in enumerate(shown, start=3):
+        for kind, own in by_kind.items():
+            x, counts = [row.second + 0.5 for row in own], list(map(_COUNTS[what], own))
+            if any(counts):
+                traces.append(bars(kind, x, counts, RATE_HOVER, kind_color(kind)) | {"yaxis": f"y{number}"})
+    figure = result.timeline.figure(traces, [f"{what} per second" for what in shown])
     if first < 0:
-        layout["shapes"] = [
-            {
-                "type": "rect",
-                "xref": "x",
-                "yref": "paper",
-                "x0": first,
-                "x1": 0,
-                "y0": 0,
-                "y1": 1,
-                "fillcolor": WARMUP_FILL,
-                "line": {"width": 0},
-                "layer": "below",
-            }
-        ]
-    return {"data": traces, "layout": layout}
-
-
-def _of_kind(kind: str, own: Sequence[Second]) -> list[Trace]:
-    x, color, name = [one.second + 0.5 for one in own], kind_color(kind), escape(kind)
-    rate = line(kind, x, [one.done for one in own], color) | {
-        "yaxis": "y",
-        "hovertemplate": f"{name}: %{{y}}/s<extra></extra>",
-    }
-    traces = [rate]
-    for figure, style in (("p99", {}), ("p50", {"dash": "dot", "width": 1.2})):
-        # If no operation succeeded in a second, leave a gap instead of plotting zero.
-        y = [getattr(one, f"{figure}_ms") or None for one in own]
-        hover = f"{name} {figure}: %{{y}} ms at %{{x}} s<extra></extra>"
-        traces.append(line(f"{kind} {figure}", x, y, color, **style) | {"yaxis": "y2", "hovertemplate": hover})
-    return traces
-
-
-def _bars(kind: str, own: Sequence[Second], what: str, axis: str) -> Trace:
-    return {
-        "type": "bar",
-        "name": escape(kind),
-        "x": [one.second + 0.5 for one in own],
-        "y": [_COUNTS[what](one) for one in own],
-        "yaxis": axis,
-        "marker": {"color": kind_color(kind), "line": {"width": 0}},
-        "hovertemplate": f"{escape(kind)}: %{{y}} {what} at %{{x}} s<extra></extra>",
-    }
+        figure["layout"]["shapes"].append(shade(first, 0, WARMUP_FILL, WARMUP_FILL))
+    return figure
 
 
 def curves(named: Sequence[tuple[str, str, KindTotal, Mapping[str, str]]]) -> Figure:
@@ -112,25 +70,11 @@ def curves(named: Sequence[tuple[str, str, KindTotal, Mapping[str, str]]]) -> Fi
         # Omit percentiles that are finer than the number of operations can resolve.
         shares = [share for share in CURVE_SHARES if (1 - share) * total.done >= 1] or [CURVE_SHARES[0]]
         values = Latencies.decode(total.histogram).percentiles_ms(shares)
-        trace = line(name, [round(1 / (1 - share)) for share in shares], list(values), color, **style)
-        trace["customdata"] = [f"{share:.4%}" for share in shares]
-        trace["hovertemplate"] = f"{escape(name)}: %{{customdata}} within %{{y}} ms<extra></extra>"
-        traces.append(trace)
-    layout = {
-        "height": 300,
-        "margin": {"l": 52, "r": 12, "t": 12, "b": 48},
-        "showlegend": False,
-        "hovermode": "closest",
-        "xaxis": {
-            "type": "log",
-            "title": {"text": "percentile"},
-            "tickvals": list(TICKS.values()),
-            "ticktext": list(TICKS),
-            "zeroline": False,
-        },
-        "yaxis": logarithmic(traces, "y") | {"title": {"text": "ms"}, "fixedrange": True},
-    }
-    return {"data": traces, "layout": layout}
+        x = [round(1 / (1 - share)) for share in shares]
+        trace = line(name, x, values, "%{customdata} within %{y} ms", color, **style)
+        traces.append(trace | {"customdata": [f"{share:.4%}" for share in shares]})
+    percentiles = {"type": "log", "tickvals": list(TICKS.values()), "ticktext": list(TICKS)}
+    return single(traces, ("percentile", "ms"), percentiles, logarithmic(traces, "y"))
 
 
 def latency_curves(result: LoadResult) -> Figure:
@@ -144,31 +88,22 @@ def contention(result: LoadResult) -> Figure:
     for kind in dict.fromkeys(one.kind for one in result.contention):
         own = [one for one in result.contention if one.kind == kind]
         x, y = [100 * one.hot_items for one in own], [round(100 * one.cancelled_share, 2) for one in own]
-        trace = line(kind, x, y, kind_color(kind)) | {"mode": "lines+markers"}
-        traces.append(trace | {"hovertemplate": f"{escape(kind)}: %{{y}} % cancelled at %{{x}} %<extra></extra>"})
+        traces.append(line(kind, x, y, "%{y} % cancelled at %{x} %", kind_color(kind)) | {"marker": {"size": 6}})
     # Plotly's default ticks on a logarithmic axis would label 0.2 as "2".
     ticks = sorted({100 * one.hot_items for one in result.contention})
     steps = {"type": "log", "tickvals": ticks, "ticktext": [f"{tick:g}" for tick in ticks]}
-    layout = {
-        "height": 300,
-        "margin": {"l": 52, "r": 12, "t": 12, "b": 48},
-        "showlegend": False,
-        "hovermode": "closest",
-        "xaxis": steps | {"title": {"text": "hot items, % of all"}, "zeroline": False},
-        "yaxis": {"rangemode": "tozero", "title": {"text": "cancelled, %"}, "fixedrange": True},
-    }
-    return {"data": traces, "layout": layout}
+    return single(traces, ("hot items, % of all", "cancelled, %"), steps, {})
 
 
 def rates_of_two(first: LoadResult, second: LoadResult) -> Figure:
     """Chart the throughput of two runs on the same axes."""
     traces = []
     for name, run, style in (("first", first, FIRST_STYLE), ("second", second, {})):
-        own = [one for one in run.series if one.kind == ALL and one.second >= 0 and one.second + 1 <= run.seconds]
-        trace = line(name, [one.second + 0.5 for one in own], [one.done for one in own], RUN_COLOR, **style)
-        traces.append(trace | {"hovertemplate": f"{name}: %{{y}}/s<extra></extra>"})
+        own = run.seconds_of(ALL)
+        x, rates = [row.second + 0.5 for row in own], [row.done for row in own]
+        traces.append(line(name, x, rates, RATE_HOVER, RUN_COLOR, **style))
     span_s = (0.0, max(first.seconds, second.seconds, 1.0))
-    return {"data": traces, "layout": stacked({"operations per second": _RATE_PX}, span_s)}
+    return {"data": traces, "layout": stacked({"successful operations per second": _RATE_PX}, span_s)}
 
 
 def curves_of_two(first: LoadResult, second: LoadResult) -> Figure:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from testbed.load.compare import Comparison
 from testbed.load.report import figures
-from testbed.load.result import ALL, NOT_SENT, LoadResult
+from testbed.load.result import ALL, NOT_SENT, LoadResult, error_rows
 from testbed.reports.page import draw
 
 
@@ -18,22 +18,13 @@ def render(result: LoadResult) -> str:
     if result.contention:
         charts["contention"] = figures.contention(result)
     kinds = [one.kind for one in result.totals if one.kind not in (ALL, NOT_SENT)]
-    errors = sorted(
-        (
-            (count, one.kind, code)
-            for one in result.totals
-            if one.kind != ALL
-            for code, count in one.unthrottled_errors.items()
-        ),
-        reverse=True,
-    )
     return draw(
         "testbed.load.report",
         charts,
         result=result,
         status=status_of(result),
         colors={kind: figures.kind_color(kind) for kind in kinds},
-        errors=errors,
+        errors=error_rows(result.totals),
     )
 
 
