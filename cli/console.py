@@ -7,7 +7,9 @@ from __future__ import annotations
 
 import contextlib
 import os
+import select
 import sys
+from datetime import datetime
 
 from rich.console import Console, RenderableType
 from rich.markup import escape
@@ -56,3 +58,16 @@ def say(text: str) -> None:
 def note(text: str) -> None:
     """Print a line of plain text to standard error, so that it stays out of machine-readable output. Never raises."""
     show(err, escape(text), soft_wrap=True)
+
+
+def clock_time(unix_s: float) -> str:
+    """Return the local time of day, with milliseconds."""
+    return datetime.fromtimestamp(unix_s).astimezone().strftime("%H:%M:%S.%f")[:-3]
+
+
+def pause_while_read(ms: int) -> None:
+    """Wait for the next poll. Raises BrokenPipeError once standard output has no reader, even if nothing is printed."""
+    watch = select.poll()
+    watch.register(sys.stdout, 0)
+    if out.quiet or any(events & (select.POLLERR | select.POLLHUP) for _, events in watch.poll(ms)):
+        raise BrokenPipeError

@@ -80,7 +80,7 @@ COMMANDS = {
         Command(
             "inspect",
             "cli.inspection.commands:app",
-            "Inspect the logs, items and catalog of stopped nodes (read-only).",
+            "Inspect Raft's logs and elections, and the data of stopped nodes (read-only).",
         ),
     ),
     "Work with data": (

@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import json
-import select
-import sys
 from contextlib import closing
-from datetime import datetime
 from typing import Annotated, Final
 
 import typer
 
-from cli.console import note
+from cli.console import clock_time, note, pause_while_read
 from cli.options import DataOption
 from local.base.errors import CommandError
 from local.clients.request_log import RequestLogs
@@ -46,7 +43,7 @@ def requests(
         if not entries and last and not follow:
             note("no requests to show")
         while follow:
-            _pause()
+            pause_while_read(POLL_MS)
             previous, page = page, logs.read(page["cursor"])
             _warn(page, previous["unreachable"])
             _print(_of_table(page["requests"], table), as_json=as_json, names_router=len(page["cursor"]) > 1)
@@ -58,7 +55,7 @@ def _of_table(entries: list[Json], table: str | None) -> list[Json]:
 
 def _print(entries: list[Json], *, as_json: bool, names_router: bool) -> None:
     for entry in entries:
-        time = datetime.fromtimestamp(entry["time_ms"] / 1000).astimezone().strftime("%H:%M:%S.%f")[:-3]
+        time = clock_time(entry["time_ms"] / 1000)
         place = f" {entry['region']} {entry['router']}" if names_router else ""
         typer.echo(json.dumps(entry) if as_json else f"{time}{place} {entry['text']}")
 
@@ -70,11 +67,3 @@ def _warn(page: Json, was_unreachable: dict[str, str]) -> None:
         note(f"warning: the log is full and has dropped {counted(page['dropped'], 'older request')}")
     if page["hidden"]:
         note(f"warning: {counted(page['hidden'], 'request')} hidden by a policy or an unusable KMS key")
-
-
-def _pause() -> None:
-    """Wait for the next poll. Raises BrokenPipeError once standard output has no reader, even if nothing is printed."""
-    watch = select.poll()
-    watch.register(sys.stdout, 0)
-    if any(events & (select.POLLERR | select.POLLHUP) for _, events in watch.poll(POLL_MS)):
-        raise BrokenPipeError

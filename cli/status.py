@@ -8,16 +8,19 @@ from __future__ import annotations
 
 import json
 from dataclasses import asdict, replace
+from typing import Annotated
 
 import typer
 
+from cli import raft
 from cli.access import link_lines
 from cli.background import access_warnings, background_warnings
 from cli.backup_lines import warning_lines
+from cli.completion import complete_partition
 from cli.console import out, say, show
 from cli.options import DataOption, JsonOption, NameArgument
 from cli.regions.lifecycle import process_in
-from local.base.errors import EXIT_FAILED, CommandError, unknown_name
+from local.base.errors import EXIT_FAILED, CommandError, unknown_name, usage_error
 from local.base.invocation import TRIZONE
 from local.base.processes import ProcessTable, wait_for_end
 from local.clients.cache_nodes import query_cache_nodes
@@ -99,7 +102,15 @@ def _encryption(
     return {"encryption": found.to_json()}, lines, warnings, being_encrypted(found.tables)
 
 
-def status(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
+def status(
+    data: DataOption = DEFAULT_FOLDER,
+    as_json: JsonOption = False,
+    watch: Annotated[bool, typer.Option("--watch", help="Keep printing Raft events until Ctrl-C.")] = False,
+    partition: Annotated[
+        int | None,
+        typer.Option(min=0, help="With --watch: follow one partition and its logs.", autocompletion=complete_partition),
+    ] = None,
+) -> None:
     """Show the status of all nodes, routers, cache nodes, partitions and replicas.
 
     The exit code is 1 if clients cannot write to every partition. Cache nodes do not affect it.
@@ -111,8 +122,23 @@ def status(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> No
     If the cluster uses encryption, the output shows which tables are encrypted, and under which key.
 
     Example: trizone status --json
+    Example: trizone status --watch --partition 1
     """
     root = ClusterFolder(data)
+    if watch:
+        root.require_one_cluster()
+        if partition is None and not as_json:
+            _report(root, as_json=False)
+        raft.watch(root, partition, as_json=as_json)
+    elif partition is not None:
+        hint = f"to see the partition once, run: {TRIZONE} inspect raft {partition}{root.option}"
+        raise usage_error("--partition requires --watch", hint)
+    elif not _report(root, as_json=as_json):
+        raise typer.Exit(EXIT_FAILED)
+
+
+def _report(root: ClusterFolder, *, as_json: bool) -> bool:
+    """Print the status of every region, and return whether all are healthy."""
     regions = root.regions()
     documents = {}
     for region, folder in (regions or {"": root}).items():
@@ -154,8 +180,7 @@ def status(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> No
             )
     if as_json:
         typer.echo(json.dumps({"regions": documents} if regions else documents[""], indent=2))
-    if not all(document["healthy"] for document in documents.values()):
-        raise typer.Exit(EXIT_FAILED)
+    return all(document["healthy"] for document in documents.values())
 
 
 def _require_own_certificate(folder: ClusterFolder, settings: ClusterSettings) -> None:

@@ -1,6 +1,6 @@
 """`trizone inspect`: read the stores of stopped nodes.
 
-Invariants: nothing in the data directory is changed, and running nodes are rejected. Damage is reported where it
+Invariants: nothing in the data directory is changed, and only `raft` accepts running nodes. Damage is reported where it
 occurs. The exit code is 1 if anything is unreadable or if replicas differ.
 """
 
@@ -17,7 +17,7 @@ import orjson
 import typer
 
 from cli.completion import complete_partition, completer_for, data_folder
-from cli.console import note, out, say, show
+from cli.console import clock_time, note, out, say, show
 from cli.inspection import agreement
 from cli.inspection.actions import time_text
 from cli.inspection.comparisons import comparison_document, comparison_lines
@@ -32,12 +32,14 @@ from cli.inspection.listings import (
     replica_table,
 )
 from cli.inspection.names import Names
+from cli.inspection.raft import read_partition
 from cli.inspection.reading import SalvageReader
 from cli.inspection.replicas import Entry, Missing, partitions_in, read_applied, read_log, read_replica
 from cli.inspection.rows import Row, ids_of, read_rows
 from cli.inspection.stores import ignore_damage, names_for, node_folders, open_node_store, open_replica_stores
 from cli.inspection.transactions import read_transactions, transaction_document, transaction_line
 from cli.options import DataOption, JsonOption
+from cli.raft import log_table
 from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
@@ -47,7 +49,7 @@ app = typer.Typer(
     name="inspect",
     cls=FolderFirstGroup,
     no_args_is_help=True,
-    help="Inspect the logs, items and catalog of stopped nodes (read-only).",
+    help="Inspect Raft's logs and elections, and the data of stopped nodes (read-only).",
 )
 
 
@@ -84,6 +86,30 @@ PartitionArgument = Annotated[
         autocompletion=completer_for(_partitions),
     ),
 ]
+AnyPartitionArgument = Annotated[
+    int,
+    typer.Argument(
+        metavar="PARTITION", min=0, help="Partition number (0 is the catalog).", autocompletion=complete_partition
+    ),
+]
+
+
+@app.command()
+def raft(partition: AnyPartitionArgument, data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
+    """Show the logs of a partition's replicas side by side, and each recent election with its cause.
+
+    Nodes may be running or stopped, but only running nodes report events.
+
+    Example: trizone inspect raft 1
+    """
+    view = read_partition(data, partition)
+    if as_json:
+        _print(view, indent=True)
+    else:
+        for incident in view["incidents"]:
+            say("".join(f"{clock_time(line['at_s'])}  {line['text']}\n" for line in incident))
+        show(out, log_table(view))
+    _fail_if(not view["replicas"] or any("problem" in one for one in view["replicas"]))
 
 
 @app.command()
@@ -258,16 +284,7 @@ def catalog(name: NodeArgument, data: DataOption = DEFAULT_FOLDER, as_json: Json
 
 
 @app.command()
-def compare(
-    partition: Annotated[
-        int,
-        typer.Argument(
-            metavar="PARTITION", min=0, help="Partition number (0 is the catalog).", autocompletion=complete_partition
-        ),
-    ],
-    data: DataOption = DEFAULT_FOLDER,
-    as_json: JsonOption = False,
-) -> None:
+def compare(partition: AnyPartitionArgument, data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
     """Compare the replicas of a partition, each up to its applied index.
 
     The exit code is 1 if the replicas do not agree.

@@ -83,6 +83,8 @@ class Replica:
     base_index: int = 0
     last_index: int = 0
     last_term: int = 0
+    # The first index of each term in the log, and that term.
+    term_starts: dict[int, int] = field(default_factory=dict)
     entries: int = 0
     log_bytes: int = 0
     applied: keyspace.Applied = field(default_factory=lambda: keyspace.decode_applied(None))
@@ -148,6 +150,8 @@ def read_replica(store: SalvageReader, partition: int) -> Replica:
         if isinstance(one, Missing):
             found.damage.append(str(one))
             continue
+        if not found.entries or one.term != found.last_term:
+            found.term_starts[one.index] = one.term
         found.entries += 1
         found.log_bytes += len(one.command)
         found.last_index, found.last_term = one.index, one.term
