@@ -1,0 +1,73 @@
+"""Polls the nodes for a partition's replicas, logs and Raft events, for the console's page of that partition.
+
+Invariants: the nodes are polled only on request, and for each partition at most once per REPORT_CACHE_S. Requests for
+different partitions do not wait for each other, so a paused node delays a response by about one timeout.
+"""
+
+from __future__ import annotations
+
+import copy
+import math
+import threading
+from collections.abc import Callable, Mapping
+from functools import lru_cache
+from http import HTTPStatus
+from typing import Final
+
+import orjson
+
+from runtime.json_type import Json
+from server.admin import limits
+from server.admin.replies import Refusal
+from topology.status.raft_events import RaftHistory
+from topology.status.raft_logs import partition_view
+from wire.catalog_pb2 import Catalog
+from wire.channels import Channels
+from wire.raft_reports import fetch_raft
+from wire.tls import Certificates
+
+REPORT_CACHE_S: Final = 0.25
+# The newest EVENTS_MAX events are kept for each of the HISTORIES_MAX partitions that were requested most recently.
+EVENTS_MAX: Final = 300
+HISTORIES_MAX: Final = 64
+
+
+class _Watch:
+    def __init__(self, partition: int) -> None:
+        self.lock = threading.Lock()
+        self.history = RaftHistory([partition], EVENTS_MAX)
+        self.report, self.fetched_s = b"", -math.inf
+
+
+class RaftReports:
+    def __init__(self, cluster_id: str, now_s: Callable[[], float], certificates: Certificates | None = None) -> None:
+        self._cluster_id, self._now_s = cluster_id, now_s
+        self._lock = threading.Lock()
+        self._channels = Channels({}, certificates)
+        self._watch_of = lru_cache(HISTORIES_MAX)(_Watch)
+
+    def take(self, request: Json, layout: Catalog, addresses: Mapping[str, str]) -> bytes:
+        """Return the requested partition as JSON. `addresses` is keyed by node id. Thread-safe. Raises Refusal."""
+        number = request.get("partition")
+        if type(number) is not int or len(request) > 1:
+            raise Refusal(HTTPStatus.BAD_REQUEST, "specify only partition, an integer; the catalog is partition 0")
+        if not layout.partitions:
+            raise Refusal(HTTPStatus.SERVICE_UNAVAILABLE, "no node has reported the cluster's partitions yet")
+        members = next((partition.replicas for partition in layout.partitions if partition.id == number), None)
+        if members is None:
+            raise Refusal(HTTPStatus.NOT_FOUND, f"partition {number} does not exist in this cluster")
+        with self._lock:
+            self._channels.set_addresses(addresses)
+            channels, watch = copy.copy(self._channels), self._watch_of(number)
+        with watch.lock:
+            if self._now_s() - watch.fetched_s >= REPORT_CACHE_S:
+                replies = fetch_raft(channels, self._cluster_id, limits.SILENT_AFTER_S, watch.history.request_for)
+                for reply in replies.values():
+                    watch.history.add(reply)
+                view = partition_view(number, members, replies, watch.history.lines())
+                watch.report, watch.fetched_s = orjson.dumps(view), self._now_s()
+            return watch.report
+
+    def close(self) -> None:
+        with self._lock:
+            self._channels.set_addresses({})

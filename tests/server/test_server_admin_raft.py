@@ -1,0 +1,89 @@
+"""The endpoint behind a partition's page, against a scripted node."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from typing import Any
+
+import grpc
+import orjson
+import pytest
+
+from server.admin.raft import EVENTS_MAX, HISTORIES_MAX, REPORT_CACHE_S, RaftReports
+from server.admin.replies import Refusal
+from wire import data_pb2 as pb
+from wire.catalog_pb2 import Catalog, Partition
+
+pytestmark = pytest.mark.integration
+
+LAYOUT = Catalog(partitions=[Partition(id=number, replicas=["n1"]) for number in range(HISTORIES_MAX + 1)])
+
+
+class Rig:
+    def __init__(self) -> None:
+        self.now_s = 0.0
+        self.events = [pb.RaftEvent(at_s=1, text="started")]
+        self.addresses: dict[str, str] = {}
+        self.reports = RaftReports("cluster", lambda: self.now_s)
+
+    def respond(self, request: pb.RaftRequest, _context: object) -> bytes:
+        replicas = [pb.RaftState(partition=number, events=self.events) for number in request.partitions]
+        return pb.RaftReply(node_id="n1", cluster_id="cluster", replicas=replicas).SerializeToString()
+
+    def sentences(self, partition: int) -> list[str]:
+        # A busy machine can make the node time out.
+        for _ in range(20):
+            view = orjson.loads(self.reports.take({"partition": partition}, LAYOUT, self.addresses))
+            if view["replicas"][0].get("problem") != "timed out":
+                break
+            self.now_s += REPORT_CACHE_S
+        return [line["text"] for incident in view["incidents"] for line in incident]
+
+
+@pytest.fixture
+def rig() -> Iterator[Rig]:
+    rig = Rig()
+    methods = {"Raft": grpc.unary_unary_rpc_method_handler(rig.respond, pb.RaftRequest.FromString)}
+    with ThreadPoolExecutor(1) as threads, closing(rig.reports):
+        server = grpc.server(threads, [grpc.method_handlers_generic_handler("trizone.v1.Admin", methods)])
+        rig.addresses["n1"] = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
+        server.start()
+        yield rig
+        server.stop(0).wait()
+
+
+@pytest.mark.parametrize(
+    ("body", "layout", "status", "text"),
+    [
+        ({}, LAYOUT, 400, "an integer"),
+        ({"partition": "1"}, LAYOUT, 400, "an integer"),
+        ({"partition": True}, LAYOUT, 400, "an integer"),
+        ({"partition": 1, "node": "n1"}, LAYOUT, 400, "specify only partition"),
+        ({"partition": -1}, LAYOUT, 404, "partition -1 does not exist"),
+        ({"partition": 2**40}, LAYOUT, 404, "does not exist"),
+        ({"partition": 1}, Catalog(), 503, "no node has reported"),
+    ],
+)
+def test_bad_request_is_refused_with_its_cause(body: dict[str, Any], layout: Catalog, status: int, text: str) -> None:
+    with pytest.raises(Refusal, match=text) as refused:
+        Rig().reports.take(body, layout, {})
+    assert refused.value.status == status
+
+
+def test_report_is_cached_briefly_and_keeps_events_that_the_node_lost(rig: Rig) -> None:
+    assert rig.sentences(1) == ["n1 started"]
+    rig.events = [pb.RaftEvent(at_s=2, text="restarted")]
+    assert rig.sentences(1) == ["n1 started"]
+    rig.now_s += REPORT_CACHE_S
+    assert rig.sentences(1) == ["n1 started", "n1 restarted"]
+
+
+def test_events_and_histories_are_bounded(rig: Rig) -> None:
+    rig.events = [pb.RaftEvent(at_s=number, text="voted") for number in range(EVENTS_MAX + 1)]
+    assert len(rig.sentences(0)) == EVENTS_MAX
+    rig.events = []
+    for partition in range(1, HISTORIES_MAX + 1):
+        rig.sentences(partition)
+    assert rig.sentences(0) == []
