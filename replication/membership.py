@@ -68,7 +68,8 @@ class Membership:
 
     def describe(self) -> str:
         pair = f" ({listed(self.pair)} share one vote)" if self.pair else ""
-        return f"{listed(self.voters)} vote{pair}" + "".join(f", and {one} is a learner" for one in self.learners)
+        voters = f"{listed(self.voters)} vote{pair}" if self.voters else "no voters are known"
+        return voters + "".join(f", and {one} is a learner" for one in self.learners)
 
     def is_quorum(self, nodes: Iterable[str]) -> bool:
         return is_quorum(nodes, self.voters, self.pair)

@@ -135,11 +135,12 @@ class Election:
             return _REBUILDING
         if self.is_disk_hung:
             return "its disk is not responding"
-        return "it has not caught up" if self._accepts_transfer else "it is shutting down"
+        return "it is shutting down" if self.may_lead and not self._accepts_transfer else "it has not caught up"
 
-    def _refuse_transfer(self, leader: str, term: int) -> None:
+    def _refuse_transfer(self, leader: str, term: int, *, responds: bool) -> None:
         self._events.record_attempt("transfer", f"declined to take over from {leader}, because {self._obstacle()}")
-        self._members.send(leader, Message(Kind.TIMEOUT_NOW_REFUSED, term))
+        if responds:
+            self._members.send(leader, Message(Kind.TIMEOUT_NOW_REFUSED, term))
 
     def on_pre_vote_granted(self, voter: str, message: Message) -> bool:
         """Count a pre-vote. Return True once a quorum has granted it, so that this replica should campaign."""
@@ -150,10 +151,10 @@ class Election:
 
     def on_transfer_check(self, leader: str, message: Message, *, is_behind: bool) -> None:
         """Find out for the leader whether this replica could win. The leader's own vote is certain."""
-        if not (self._engine.follows(leader, message.term) and self.may_lead):
+        if not self._engine.follows(leader, message.term):
             return
-        if not self._accepts_transfer or self.is_disk_hung or is_behind:
-            self._refuse_transfer(leader, message.term)
+        if not (self._accepts_transfer and self.may_lead) or self.is_disk_hung or is_behind:
+            self._refuse_transfer(leader, message.term, responds=self.may_lead)
             return
         self._polled = set()
         self.on_transfer_poll_ok(leader, message)
@@ -182,12 +183,10 @@ class Election:
         """
         if message.term != self._engine.term or leader != self._engine.leader_id:
             return False
-        if self._accepts_transfer and self.may_lead:
-            if not self.may_refuse_temporarily:
-                return not self.is_disk_hung
-            if not (self.is_disk_hung or is_behind):
-                return True
-        self._refuse_transfer(leader, message.term)
+        is_eligible = self._accepts_transfer and self.may_lead
+        if is_eligible and not self.is_disk_hung and not (is_behind and self.may_refuse_temporarily):
+            return True
+        self._refuse_transfer(leader, message.term, responds=self.may_refuse_temporarily or not is_eligible)
         return False
 
     def campaign(self, kind: Kind, *, is_transfer: bool = False) -> None:
@@ -227,13 +226,15 @@ class Election:
         return self._members.is_quorum_with(self.votes)
 
     # ------------------------------------------------------------------ voting
-    def _record_refusal(self, candidate: str, request: Message, reason: str) -> None:
+    def record_refusal(self, candidate: str, request: Message, reason: str) -> None:
         if request.kind is Kind.PRE_VOTE_REQUEST:
             self._events.record_attempt("pre_vote", f"refused {candidate} its pre-vote, because {reason}")
         else:
-            self._events.record_attempt("vote", f"refused to vote for {candidate}, because {reason}")
+            self._events.record_attempt(
+                "vote", f"refused to vote for {candidate} in term {request.term}, because {reason}"
+            )
 
-    def _live_leader_reason(self) -> str:
+    def live_leader_reason(self) -> str:
         if self._engine.role == LEADER:
             return "it is the leader, and still hears from a majority"
         leader = self._engine.leader_id
@@ -243,14 +244,14 @@ class Election:
         """Grant the pre-vote if the candidate could win. If its log is too old, start a pre-vote here soon."""
         engine = self._engine
         if self._journal.is_rebuilding:
-            self._record_refusal(candidate, request, _REBUILDING)
+            self.record_refusal(candidate, request, _REBUILDING)
             return
         if request.term <= engine.term:
-            self._record_refusal(candidate, request, f"term {engine.term} has already started")
+            self.record_refusal(candidate, request, f"term {engine.term} has already started")
             self._members.send(candidate, Message(Kind.STALE_TERM, engine.term), durable=True)
             return
         if has_live_leader:
-            self._record_refusal(candidate, request, self._live_leader_reason())
+            self.record_refusal(candidate, request, self.live_leader_reason())
             return
         now, heartbeat_s = self._parts.monotonic(), self._parts.settings.heartbeat_s
         position, own_position = (request.log_term, request.index), self._journal.highest_position
@@ -261,6 +262,7 @@ class Election:
                 # Over a slow link, two pre-votes overlap and both succeed, which splits the vote. This replica
                 # withdraws, and for long enough that the grants in flight do not count for its next attempt.
                 self._pre_vote_term = 0
+                self._events.record_attempt("pre_vote", f"gave way to {candidate}, to avoid a split vote")
                 engine.set_election_deadline(now + self._parts.settings.election_timeout_min_s)
             if engine.role == FOLLOWER:
                 # Two replicas that campaign at once split the vote and wait a full election timeout.
@@ -271,7 +273,7 @@ class Election:
             self._members.send(candidate, Message(Kind.PRE_VOTE_GRANTED, request.term), durable=may_have_voted)
             self._events.record_attempt("pre_vote", f"granted {candidate} its pre-vote")
             return
-        self._record_refusal(candidate, request, _NEWER_LOG)
+        self.record_refusal(candidate, request, _NEWER_LOG)
         if engine.role == FOLLOWER:
             soon = now + heartbeat_s * self._parts.randomness.uniform(0.0, 0.5)
             engine.set_election_deadline(min(engine.election_deadline, soon))
@@ -281,9 +283,9 @@ class Election:
         has_promised = self._parts.monotonic() < self.promised_until
         if self._journal.is_rebuilding:
             # This replica may have voted in this term before it lost its disk.
-            self._record_refusal(candidate, request, _REBUILDING)
+            self.record_refusal(candidate, request, _REBUILDING)
         elif not request.is_transfer and (has_promised or (has_live_leader and request.term > self._engine.term)):
-            self._record_refusal(candidate, request, self._live_leader_reason())
+            self.record_refusal(candidate, request, self.live_leader_reason())
         else:
             self.vote(candidate, request)
 
@@ -292,15 +294,15 @@ class Election:
         journal = self._journal
         # The engine checks only the current log, but a deleted replica on this node may have acknowledged more.
         if not journal.covers_previous_replica and (request.log_term, request.index) < journal.highest_position:
-            self._record_refusal(candidate, request, _NEWER_LOG)
+            self.record_refusal(candidate, request, _NEWER_LOG)
         elif self._engine.request_vote(candidate, request.term, request.index, request.log_term):
             nonce = journal.rebuild_nonce or 0
             vote = Message(Kind.VOTE_GRANTED, request.term, candidacy=request.candidacy, nonce=nonce)
             self._members.send(candidate, vote, durable=True)
             self._events.record("vote", f"voted for {candidate} in term {request.term}")
         elif request.term < self._engine.term:
-            self._record_refusal(candidate, request, f"term {self._engine.term} has already started")
+            self.record_refusal(candidate, request, f"term {self._engine.term} has already started")
         else:
             chosen = journal.getVotedForNodeId()
             chosen = "itself" if chosen == self._parts.self_id else chosen
-            self._record_refusal(candidate, request, f"it has already voted for {chosen}" if chosen else _NEWER_LOG)
+            self.record_refusal(candidate, request, f"it has already voted for {chosen}" if chosen else _NEWER_LOG)

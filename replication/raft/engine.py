@@ -32,6 +32,7 @@ ENGINE_SHA256: Final = "e8bdf06797085d734df86e24ab4802fe87893dff77268565ec036f7a
 FOLLOWER: Final = 0
 CANDIDATE: Final = 1
 LEADER: Final = 2
+_LEFT_ROLE: Final = {CANDIDATE: "ended its campaign", LEADER: "stepped down"}
 
 
 class RaftInvariantBroken(Exception):
@@ -146,7 +147,7 @@ class Engine(syncobj.SyncObj):
         self.applied_index = self.commit_index = applied
         self.events = Events(parts.event_time or parts.monotonic, journal.getCurrentTerm)
         log = f"a log up to entry {journal.last_index:,}" if journal.last_term else "an empty log"
-        warning = ", and may not vote until it has been rebuilt" if journal.is_rebuilding else ""
+        warning = ", and must be rebuilt, because it may have lost data" if journal.is_rebuilding else ""
         self.events.record("started", f"started with {log}{warning}")
 
     def __dir__(self) -> list[str]:
@@ -158,8 +159,8 @@ class Engine(syncobj.SyncObj):
         _CLOCK.set(self._monotonic())
         role, term, leader_id = self.role, self.term, self.leader_id
         self._SyncObj__onMessageReceived(_Node(sender), message)
-        if role == LEADER and self.role != LEADER:
-            self.events.record("stepped_down", f"stepped down, because {sender} had started term {self.term}")
+        if role != FOLLOWER and self.term > term:
+            self.events.record("stepped_down", f"{_LEFT_ROLE[role]}, because {sender} had started term {self.term}")
         if self.leader_id is not None and (self.leader_id != leader_id or self.term != term):
             self.events.record("following", f"accepted {sender} as the leader of term {self.term}")
         return self._outbox.take()
@@ -187,9 +188,10 @@ class Engine(syncobj.SyncObj):
         """Become a follower without a leader, and adopt `term` if it is newer."""
         if term > self.term:
             self.set_term(term)
+            if self.role == FOLLOWER:
+                self.events.record("vote", f"moved to term {term}, because {reason}")
         if self.role != FOLLOWER:
-            action = "stepped down" if self.role == LEADER else "ended its campaign"
-            self.events.record("stepped_down", f"{action}, because {reason}")
+            self.events.record("stepped_down", f"{_LEFT_ROLE[self.role]}, because {reason}")
             self.role = FOLLOWER
             self.restart_election_timer(self._monotonic())
         self.leader_id = None

@@ -301,6 +301,8 @@ class Leader:
             self._grant_rebuild(peer)
             return
         for voter in missing:
+            text = f"asked {voter} to confirm who leads, so that {peer} can finish its rebuild"
+            self._engine.events.record_attempt("recovery", text)
             self._members.send(voter, Message(Kind.REBUILD_CHECK, self._engine.term, check_round=check_round))
         waited_s = self._rebuilds.report_due(peer, now)
         if waited_s is not None:

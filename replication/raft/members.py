@@ -26,7 +26,7 @@ class Members:
         self._parts = parts
         self._engine = engine
         self._timeouts = timeouts
-        self.membership = Membership()
+        self.membership: Membership = parts.journal.membership
         self.is_voter = False
         # Whether a leader with a newer log has reported that this replica is no longer a member.
         self.is_dismissed = False
@@ -76,8 +76,9 @@ class Members:
 
     def switch_to(self, membership: Membership) -> None:
         self_id, members = self._parts.self_id, membership.members
-        if self.membership.voters and membership.at(0) != self.membership.at(0):
-            self._engine.events.record("membership", f"switched to a new membership: {membership.describe()}")
+        if membership.at(0) != self.membership.at(0):
+            change = "went back to an earlier" if membership.index < self.membership.index else "switched to a new"
+            self._engine.events.record("membership", f"{change} membership: {membership.describe()}")
         self._refused_at = {peer: at for peer, at in self._refused_at.items() if peer in members}
         self.membership = membership
         self.is_voter = self_id in membership.voters
@@ -124,3 +125,4 @@ class Members:
         index = max(journal.membership.index, journal.first_index)
         if (message.term, message.index) > (journal.term_at(index), index):
             self.is_dismissed = True
+            self._engine.events.record_attempt("membership", "learned that it is no longer a member")

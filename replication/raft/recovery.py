@@ -83,6 +83,7 @@ class Recovery:
         members, known = self._members, self.known_membership
         has_former_voters = self._journal.last_index < known.index and members.membership.voters != known.voters
         if self._knows_of_lost_tail and self._engine.leader_id is None and members.is_voter and not has_former_voters:
+            self._engine.events.record_attempt("recovery", "asked the other replicas how much of their logs they have")
             self._reports[self._parts.self_id] = self._own_report()
             log_term, index = self._journal.highest_position
             term = self._engine.term + 1
@@ -91,6 +92,8 @@ class Recovery:
                 members.send(peer, request)
 
     def on_survey_request(self, candidate: str, request: Message, *, has_live_leader: bool) -> None:
+        if not request.is_survey:
+            self._election.record_refusal(candidate, request, "it may have lost the end of its log")
         known = self.known_membership
         # If the candidate's log predates this node's replacement, stay silent: a recovery must include the new voter.
         is_replaced = request.index < known.index and self._parts.self_id not in known.voters
@@ -171,7 +174,7 @@ class Recovery:
         self._engine.set_term(max(report.term for report in self._reports.values()) + TERMS_SKIPPED)
         self.cancel()
         self.is_unanimous_campaign = True
-        text = "started a recovery, which needs every vote, because too few replicas have intact logs to elect a leader"
+        text = "started a recovery, which needs every vote, because lost entries prevent an ordinary election"
         self._engine.events.record("recovery", text)
 
     def cancel(self) -> None:
@@ -185,9 +188,13 @@ class Recovery:
         The replica may have voted in this term before it lost its disk. That is safe: if the earlier vote had elected a
         leader, another voter would already have the term and would refuse, and a recovery needs every voter's vote.
         """
-        if request.term <= self._engine.term or has_live_leader:
-            return
-        if not self._has_better_candidate((request.log_term, request.index)):
+        if request.term <= self._engine.term:
+            self._election.record_refusal(candidate, request, f"term {self._engine.term} has already started")
+        elif has_live_leader:
+            self._election.record_refusal(candidate, request, self._election.live_leader_reason())
+        elif self._has_better_candidate((request.log_term, request.index)):
+            self._election.record_refusal(candidate, request, "it knows of a more up-to-date log")
+        else:
             self._election.vote(candidate, request)
 
     def on_vote_granted(self, voter: str, vote: Message) -> bool:

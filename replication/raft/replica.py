@@ -214,7 +214,10 @@ class RaftReplica:
             is_due = now > leader.replicator.heartbeat_due
         else:
             silent_ms = self.parts.settings.election_timeout_max_s * 1000
-            self._step_down(engine.term, f"it had not heard from a majority for {silent_ms:,.0f} ms")
+            reason = f"it had not heard from a majority for {silent_ms:,.0f} ms"
+            if any(self.is_peer_rebuilding(voter) for voter in self.members.other_voters):
+                reason = "too few replicas were both reachable and intact"
+            self._step_down(engine.term, reason)
             is_due = False
         has_applied = self._commit_and_apply()
         if is_due and self.leader is not None:

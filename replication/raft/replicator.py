@@ -65,6 +65,7 @@ class Replicator:
     def distrust(self, progress: Progress) -> None:
         if progress.is_trusted:
             progress.distrust()
+            self._engine.events.record("recovery", f"stopped counting {progress.peer}, which must be rebuilt first")
             self.snapshots.drop(progress.peer)
 
     # ------------------------------------------------------------------ quorums
@@ -259,7 +260,7 @@ class Replicator:
         index, now = self._engine.applied_index, self._parts.monotonic()
         started = snapshots.start_requested(index, journal.term_at(index), journal.membership_at(index), now)
         for peer in started:
-            text = f"began to send {peer} a snapshot, because its log no longer has the entries that {peer} needs"
+            text = f"began to send {peer} a snapshot, because its own log no longer has the entries that {peer} needs"
             self._engine.events.record_attempt("snapshot", text)
         for peer in started + snapshots.take_due(now):
             self.send_chunks(peer)

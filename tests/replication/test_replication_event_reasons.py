@@ -1,0 +1,57 @@
+"""The events of refusals and changes that no text scenario reaches."""
+
+from __future__ import annotations
+
+import pytest
+
+from node.storage.in_memory import MemoryStore
+from replication.log.marks import mark_lost_tail
+from replication.messages import Kind
+from simulation.lone import Lone
+
+pytestmark = pytest.mark.unit
+
+
+def last_event(lone: Lone) -> str:
+    return lone.replica.engine.events.recent[-1].text
+
+
+@pytest.mark.parametrize(
+    ("kind", "term", "text"),
+    [
+        (Kind.TRANSFER_CHECK, 1, "declined to take over from n2, because it has not been rebuilt yet"),
+        (Kind.PRE_VOTE_REQUEST, 2, "refused n2 its pre-vote, because it may have lost the end of its log"),
+        (Kind.VOTE_REQUEST, 2, "in term 2, because it has not been rebuilt yet"),
+        (Kind.RECOVERY_VOTE_REQUEST, 1, "in term 1, because term 1 has already started"),
+        (Kind.RECOVERY_VOTE_REQUEST, 2, "in term 2, because it has recently heard from the leader, n2"),
+    ],
+)
+def test_damaged_follower_records_why_it_does_not_respond(kind: Kind, term: int, text: str) -> None:
+    store = MemoryStore()
+    mark_lost_tail(store, groups=[1], stored=[1], nonce=7)
+    store.write_batch()
+    lone = Lone(store=store)
+    lone.append(term=1, index=1, log_term=0, terms=[1])
+    lone.sent.clear()
+    lone.receive(kind, term, index=2, log_term=1)
+    assert last_event(lone).endswith(text)
+    assert lone.sent == []
+
+
+@pytest.mark.parametrize("may_refuse", [False, True])
+def test_follower_with_a_hung_disk_records_that_it_declines_a_transfer(may_refuse: bool) -> None:
+    lone = Lone()
+    lone.append(term=1, index=1, log_term=0, terms=[1])
+    lone.replica.election.is_disk_hung, lone.replica.election.may_refuse_temporarily = True, may_refuse
+    lone.receive(Kind.TIMEOUT_NOW, term=1)
+    assert last_event(lone) == "declined to take over from n2, because its disk is not responding"
+    assert bool(lone.take_sent(Kind.TIMEOUT_NOW_REFUSED)) == may_refuse
+
+
+def test_leader_that_hears_only_from_rebuilding_followers_does_not_call_them_silent() -> None:
+    lone = Lone()
+    term = lone.elect()
+    for peer in lone.peers:
+        lone.receive(Kind.REBUILD_REQUEST, term, peer, nonce=7)
+    lone.tick()
+    assert last_event(lone) == "stepped down, because too few replicas were both reachable and intact"
