@@ -49,6 +49,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     """`--endpoint URL`: where tests/conformance finds the service it judges; without it, a cluster of our own."""
     parser.addoption("--endpoint", default="", help="DynamoDB endpoint that tests/conformance judges")
     parser.addoption("--dax-endpoint", default="", help="DAX endpoint for the data operations of tests/conformance")
+    parser.addoption("--record-scenarios", action="store_true", help="rewrite tests/replication/scenarios/*.txt")
 
 
 @pytest.fixture(scope="session", autouse=True)
