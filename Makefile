@@ -158,6 +158,11 @@ settings: $(TESTS)
 cli-reference: $(TESTS)
 	$(BIN)/python -m scripts.generate_cli
 
+# Generate docs/reference/faults.md from the table of faults, the schema of scenarios and scripts/fault_notes.md.
+.PHONY: fault-reference
+fault-reference: $(TESTS)
+	$(BIN)/python -m scripts.generate_faults
+
 # Generate the Kustomize files in deploy/kubernetes from the Helm chart.
 .PHONY: kustomize
 kustomize: $(TESTS)

@@ -12,7 +12,6 @@ from dataclasses import dataclass, field
 
 from chaos.arena import RunArena
 from chaos.faults.base import FaultState, Steps
-from chaos.faults.registry import type_name_of
 from chaos.result import FaultSpan
 from chaos.schedule import PlannedFault
 from chaos.targets.base import TargetError
@@ -40,7 +39,7 @@ class InjectedFault:
     @property
     def type_name(self) -> str:
         """The fault's type, such as `kill`. For a mix, this is the type that was chosen."""
-        return self.state.type_name or type_name_of(type(self.planned.fault))
+        return self.state.type_name or self.planned.fault.fault
 
 
 class Executor:
@@ -91,7 +90,7 @@ class Executor:
             self._waited_since_s = now_s
         if now_s - self._waited_since_s > SETTLE_TIMEOUT_S:
             self._report_problem(
-                f"the cluster did not settle within {SETTLE_TIMEOUT_S:g} s before {type_name_of(type(planned.fault))}"
+                f"the cluster did not settle within {SETTLE_TIMEOUT_S:g} s before {planned.fault.fault}"
             )
             self._waited_since_s = None
             return True
@@ -164,18 +163,18 @@ class Executor:
 
     def _heal(self, running: InjectedFault) -> None:
         running.steps = None
+        # Record it first, so that `heal_all` also retries a fault whose healing was interrupted by Ctrl-C.
+        if running not in self.unhealed:
+            self.unhealed.append(running)
         try:
             running.planned.fault.heal(self._arena, running.state)
         except Exception as error:
             # Catch everything, because the other faults must still be healed. `heal_all` retries this fault.
-            if running not in self.unhealed:
-                self.unhealed.append(running)
             self._report_problem(
                 f"{running.type_name} {running.state.subject} could not be healed: {error or type(error).__name__}"
             )
             return
-        if running in self.unhealed:
-            self.unhealed.remove(running)
+        self.unhealed.remove(running)
         running.ended_s = self._arena.now_s()
         outcome = "ended" if running.planned.fault.is_permanent else "healed"
         self._arena.emit("heal", f"{running.type_name} {running.state.subject} {outcome}")

@@ -5,7 +5,6 @@ The loader rejects any scenario that could not run.
 
 from __future__ import annotations
 
-import difflib
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, Any
@@ -17,14 +16,15 @@ from chaos import victims
 from chaos.faults.base import ChaosFault
 from chaos.faults.membership import REPLACE_AFTER_MS_MAX, AddNode, LoseNode, RemoveNode
 from chaos.faults.regions import KillRegion
-from chaos.faults.registry import FAULTS, type_name_of
+from chaos.faults.registry import class_of
+from chaos.faults.requests import RequestFault
 from local.settings.region_layout import REGIONS_MAX
+from services.interception.rules import Rule
 from testbed.harness.settings import settings_text
 from topology.settings.cluster import ClusterSettings, MembershipSettings, SettingsError, load_settings
 from topology.settings.error_messages import model_error_reason
 from topology.settings.functions import must_be
 from topology.settings.regions import REGION_NAME, REGION_NAME_RULE
-from topology.settings.security import SecuritySettings
 from topology.settings.values import Section
 from topology.settings.yaml_lines import Document, InvalidFile, Problem, parse
 from topology.settings.yaml_lines import Path as KeyPath
@@ -188,9 +188,11 @@ class Effect(Section):
 class Expectations(Section):
     """The conditions that a run must meet, in addition to passing the consistency checks."""
 
-    # The longest time without a successful request in any partition, during a fault and shortly after it.
+    # The longest time without a successful write in any partition, during a fault and shortly after it.
     write_gap_ms: Bounds | None = None
+    # The same for strongly consistent reads.
     read_gap_ms: Bounds | None = None
+    # The same for eventually consistent reads.
     eventual_gap_ms: Bounds | None = None
     # The maximum number of new Raft terms, across all groups, while the workload runs.
     elections: int | None = Field(default=None, ge=0)
@@ -213,23 +215,31 @@ class Expectations(Section):
 
 
 class Scenario(Section):
+    """A scenario file. Its cluster has three nodes and three routers, unless it has regions or is already running."""
+
     name: str = Field(pattern=r"^[a-z0-9-]{1,64}$")
     about: str = Field(min_length=10, max_length=600)
     # The period in which faults can start. The workload continues until they are healed and replicas have caught up.
     seconds: float = Field(gt=0, le=SECONDS_MAX)
+    # Sections of cluster.yaml for the scenario's cluster, except `cluster`, `nodes` and `routers`.
     settings: dict[str, Any] = Field(default_factory=dict)
     workload: WorkloadSpec
     faults: tuple[ChaosFault, ...] = ()
     expect: Expectations = Expectations()
 
     @property
-    def encrypts_all(self) -> bool:
-        """Whether the scenario's cluster encrypts every table."""
-        return SecuritySettings.model_validate(self.settings.get("security") or {}).encryption == "all"
-
-    @property
     def needs_injection(self) -> bool:
         return any(fault.uses_injection for fault in self.faults)
+
+    @property
+    def request_rules(self) -> list[Rule]:
+        return [part.rule() for fault in self.faults for part in fault.parts if isinstance(part, RequestFault)]
+
+    @property
+    def injected_errors(self) -> frozenset[str]:
+        """The error codes with which the scenario's own faults refuse requests."""
+        rules = [rule for rule in self.request_rules if rule.kind in ("error", "conflict")]
+        return frozenset(rule.error if rule.kind == "error" else "TransactionConflictException" for rule in rules)
 
     @property
     def needs_containers(self) -> bool:
@@ -269,7 +279,7 @@ def load(text: str | bytes, source: str) -> Scenario:
         problems += [_problem(document, Scenario, details, ()) for details in error.errors(include_url=False)]
     if scenario is not None:
         scenario = scenario.model_copy(update={"faults": tuple(faults)})
-        problems += _relations(document, scenario) + _regions(document, scenario)
+        problems += _relations(document, scenario) + _regions(document, scenario) + _requests(document, scenario)
         if not problems:
             problems = _membership(document, scenario) + _hot_partition(document, scenario)
     if scenario is None or problems:
@@ -295,19 +305,13 @@ def _faults(document: Document, given: Any) -> tuple[list[ChaosFault], list[Prob
         path: KeyPath = ("faults", number)
         line = document.line_of(path)
         type_name = values.get("fault") if isinstance(values, dict) else None
-        if isinstance(type_name, str) and type_name.casefold() in FAULTS:
-            type_name = type_name.casefold()
-            values = {**values, "fault": type_name}
-        if not isinstance(type_name, str) or type_name not in FAULTS:
-            close = difflib.get_close_matches(str(type_name), FAULTS, n=1)
-            known = f"did you mean {close[0]}?" if close else f"expected one of: {', '.join(FAULTS)}"
-            reason = f"unknown fault {type_name!r}; {known}" if type_name else f"`fault:` is required; {known}"
-            problems.append(Problem(line, path, reason))
-            continue
         try:
-            fault = FAULTS[type_name].model_validate(values)
+            fault = (kind := class_of(type_name)).model_validate(values)
         except ValidationError as error:
-            problems += [_problem(document, FAULTS[type_name], details, path) for details in error.errors()]
+            problems += [_problem(document, kind, details, path) for details in error.errors()]
+            continue
+        except ValueError as error:
+            problems.append(Problem(line, path, str(error)))
             continue
         made.append(fault)
         if fault.needs_duration and fault.for_ is None:
@@ -376,6 +380,19 @@ def _regions(document: Document, scenario: Scenario) -> list[Problem]:
     return [Problem(document.line_of(path), path, reason) for path, reason in wrong]
 
 
+def _requests(document: Document, scenario: Scenario) -> list[Problem]:
+    """Find the faults for requests that could not work, or that a workload would mistake for a defect."""
+    workload, reasons = scenario.workload, []
+    for rule in scenario.request_rules:
+        if workload.regions and rule.region not in (None, *workload.regions.names[:1]):
+            reasons.append("faults for requests apply only to the first region")
+        if workload.tables and rule.kind == "short-page" and rule.table is None:
+            reasons.append("the `tables` workload reads only one page; give short-page a `table`")
+        if (workload.tables or workload.backups) and rule.error == "ResourceNotFoundException":
+            reasons.append(f"the `tables` and `backups` workloads take {rule.error} to mean that a table was deleted")
+    return [Problem(document.line_of(("faults",)), ("faults",), reason) for reason in reasons]
+
+
 def _membership(document: Document, scenario: Scenario) -> list[Problem]:
     """Find the `remove_node` and `lose_node` steps that could never finish, in an otherwise valid scenario."""
     replace_after_ms = MembershipSettings.model_validate(scenario.settings.get("membership") or {}).replace_after_ms
@@ -421,7 +438,7 @@ def _wrong_victims(fault: ChaosFault, labels: Sequence[str]) -> list[str]:
         named = [label for label in map(victims.label_in, texts) if label and label not in labels]
         reasons += [f"no earlier fault is named {label!r}" for label in named]
         if part.hits_nodes and victims.is_router(texts[0]):
-            reasons.append(f"{type_name_of(type(part))} applies only to nodes, but {texts[0]} is a router")
+            reasons.append(f"{part.fault} applies only to nodes, but {texts[0]} is a router")
     return reasons
 
 

@@ -14,12 +14,12 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any
 
 import typer
 from rich.markup import escape
 from rich.table import Table
-from typer.core import TyperGroup
+from typer.core import TyperCommand, TyperGroup
 
 from cli.completion import complete_az, complete_node, complete_process
 from cli.console import note, out, say, show
@@ -47,13 +47,24 @@ from topology.settings.cluster import ClusterSettings
 
 
 class _FaultGroup(TyperGroup):
-    """Accepts every spelling of a fault's name and options, and lists the right ones after a wrong one."""
+    """Accepts every spelling of a fault's name, and lists the right names after a wrong one."""
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         if args[0] in ("list", "clear") or ctx.resilient_parsing:
             return super().resolve_command(ctx, args)
         with _usage_errors():
             return super().resolve_command(ctx, [find_fault(args[0]).name, *args[1:]])
+
+
+class _FaultCommand(TyperCommand):
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        try:
+            return super().parse_args(ctx, args)
+        except Exception as error:
+            # Typer does not export the class of the error for an unknown option, which lists only similar ones.
+            if hasattr(error, "possibilities"):
+                error.possibilities = [name for option in self.params for name in option.opts if name.startswith("--")]
+            raise
 
 
 fault = typer.Typer(
@@ -143,18 +154,20 @@ def _add_command(kind: Fault) -> None:
         parameters.append(_keyword("one_way", annotation=_OneWayOption, default=False))
     parameters.append(_keyword("data", annotation=DataOption, default=DEFAULT_FOLDER))
     command.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
-    fault.command(kind.name, help=f"{kind.description}\n\nExample: trizone fault {kind.name} {kind.example}")(command)
+    text = f"{kind.description}\n\nExample: trizone fault {kind.name} {kind.example}"
+    fault.command(kind.name, cls=_FaultCommand, help=text)(command)
 
 
 def _declaration(kind: Fault, parameter: Parameter) -> inspect.Parameter:
     """Declare a parameter for typer. The victims and the kind of a request fault are positional."""
     name, text = parameter.name, parameter.description
     if name in ("victim", "to", "kind"):
+        text += f" It is {parameter.expected}." if parameter.choices else ""
         complete = {"links": _complete_end, "requests": None}.get(kind.victims, complete_node)
         info = typer.Argument(metavar=name.upper(), help=text, autocompletion=complete)
     else:
         info = typer.Option(f"--{name.replace('_', '-')}", min=parameter.minimum, max=parameter.maximum, help=text)
-    annotation = Annotated[Literal[parameter.choices] if parameter.choices else parameter.type, info]  # type: ignore[valid-type]
+    annotation = Annotated[str if name == "kind" else parameter.annotation, info]  # type: ignore[name-defined]
     default = inspect.Parameter.empty if parameter.is_required else parameter.default
     return _keyword("seconds" if name == "for" else name, annotation=annotation, default=default)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import ClassVar, Literal
+from typing import ClassVar
 
 import psutil
 
@@ -26,8 +26,6 @@ class KillWorkers(_LocalFault):
 
     needs_duration: ClassVar[bool] = False
 
-    fault: Literal["kill_workers"]
-
     def inject(self, arena: Arena, state: FaultState) -> Steps:
         """Wait until at least one worker is running, then kill all workers."""
         state.display_name = "every worker"
@@ -42,8 +40,6 @@ class KillWorkers(_LocalFault):
 
 class ArchiveAway(_LocalFault):
     """Make the archive directory unavailable for reads and writes."""
-
-    fault: Literal["archive_away"]
 
     def inject(self, arena: Arena, state: FaultState) -> None:
         """Replace the directory with a file, because removing permissions would not stop root."""

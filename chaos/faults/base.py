@@ -10,13 +10,14 @@ import random
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Annotated, Any, ClassVar, Protocol
 
-from pydantic import AfterValidator, Field
+from pydantic import AfterValidator, Field, model_validator
 
 from chaos import victims
 from chaos.spans import SpanField
 from chaos.targets.base import Target, TargetError
 from chaos.victims import ClusterView
 from local.base.errors import CommandError
+from topology.base.faults import fault_name, normalized
 from topology.settings.values import Section
 
 # A long-running fault is a generator. Other faults can act whenever it yields.
@@ -80,10 +81,7 @@ Victim = Annotated[str, AfterValidator(_validate_victim)]
 
 
 class ChaosFault(Section):
-    """A fault in a scenario file. This class defines when it happens, and subclasses define what it does.
-
-    For example: `fault: kill`, `at: 5`, `for: 4`. With `every` and `times`, the fault repeats.
-    """
+    """Every entry of `faults` has these keys, in addition to the parameters of its fault."""
 
     # False for faults that end on their own and so need no `for`.
     needs_duration: ClassVar[bool] = True
@@ -96,13 +94,30 @@ class ChaosFault(Section):
     # Whether the fault changes the cluster's nodes or partitions and is never healed.
     is_permanent: ClassVar[bool] = False
 
-    at: SpanField = Field(description="Seconds from the start of the workload until the fault is injected.")
-    for_: SpanField | None = Field(default=None, alias="for", description="Seconds until the fault is healed.")
-    every: SpanField | None = Field(default=None, description="Seconds between injections.")
+    # The fault's name.
+    fault: Annotated[str, AfterValidator(str.casefold)]
+    # Seconds from the start of the workload until the fault is injected.
+    at: SpanField
+    # Seconds until the fault is healed. Required unless the fault ends by itself.
+    for_: SpanField | None = Field(default=None, alias="for")
+    # Seconds between injections.
+    every: SpanField | None = None
+    # The number of injections. More than one requires `every`.
     times: int = Field(default=1, ge=1, le=1000)
     # Wait until the cluster is healthy and leadership is stable, so that only this fault's effect is measured.
     when_settled: bool = False
-    name: str = Field(default="", pattern=r"^[a-z0-9-]{0,32}$", description="Name used to refer to this fault.")
+    # A label by which later victims and `expect` refer to this fault.
+    name: str = Field(default="", pattern=r"^[a-z0-9-]{0,32}$")
+
+    @model_validator(mode="before")
+    @classmethod
+    def _normalize_keys(cls, given: Any) -> Any:
+        return normalized(given) if isinstance(given, dict) else given
+
+    @property
+    def is_destructive(self) -> bool:
+        """Whether the fault can cause lasting changes. A clock that is ahead, for example, expires items early."""
+        return self.is_permanent or fault_name(self.fault) in ("damage", "archive-away", "clock", "clock-skew")
 
     @property
     def uses_injection(self) -> bool:

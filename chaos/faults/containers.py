@@ -6,7 +6,7 @@ cut by the nodes' fault injection service instead (chaos.faults.network).
 
 from __future__ import annotations
 
-from typing import ClassVar, Literal
+from typing import ClassVar
 
 from chaos.faults.base import Arena, ChaosFault, FaultState, Victim, on_each
 
@@ -16,7 +16,6 @@ class Disconnect(ChaosFault):
 
     needs_containers: ClassVar[bool] = True
 
-    fault: Literal["disconnect"]
     # Every process in the victims' AZs is affected.
     victim: Victim
 

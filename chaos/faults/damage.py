@@ -34,7 +34,6 @@ class Damage(ChaosFault):
     needs_duration: ClassVar[bool] = False
     hits_nodes: ClassVar[bool] = True
 
-    fault: Literal["damage"]
     victim: Victim
     # `sst` corrupts the largest SST file, `journal` corrupts the write-ahead log, and `disk` removes all files.
     file: Literal["sst", "journal", "disk"]

@@ -6,13 +6,10 @@ A node whose disk fails must exit with status 1. The disk faults wait for that e
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Any, ClassVar, Literal
+from typing import ClassVar
 
-from pydantic import Field
-
-from chaos.faults.base import Arena, ChaosFault, FaultState, Steps, Victim, heal_rules, nodes_only
-from chaos.faults.network import TTL_MARGIN_S
-from chaos.spans import SpanField
+from chaos.faults.base import Arena, FaultState, Steps, Victim, nodes_only
+from chaos.faults.shared import TTL_MARGIN_S, RuleFault, describe_effects
 from chaos.targets.base import TargetError
 from local.clients.faults import machine_rule
 
@@ -23,78 +20,25 @@ EXIT_TIMEOUT_S = 30.0
 HEADROOM_BYTES = 64 * 1024
 
 
-class _MachineFault(ChaosFault):
+class MachineFault(RuleFault):
     """A fault that sets one machine rule on each victim."""
 
-    needs_injection: ClassVar[bool] = True
     hits_nodes: ClassVar[bool] = True
 
     victim: Victim
 
-    def effects(self, arena: Arena) -> dict[str, Any]:
-        """Return the fields of the machine rule."""
-        raise NotImplementedError
-
     def inject(self, arena: Arena, state: FaultState) -> Steps | None:
         state.victims = nodes_only(arena, arena.pick(self.victim))
         effects = self.effects(arena)
-        state.detail = ", ".join(f"{name} {value:g}" for name, value in effects.items())
+        state.detail = describe_effects(effects)
         for node in state.victims:
             rule = machine_rule(for_s=state.for_s + TTL_MARGIN_S, id=state.id, **effects)
             state.rules[node] = [rule.id]
             arena.set_rules(node, [rule])
         return None
 
-    def heal(self, arena: Arena, state: FaultState) -> None:
-        heal_rules(arena, state)
 
-
-class SlowSync(_MachineFault):
-    """Delay every disk sync on the victims."""
-
-    fault: Literal["slow_sync"]
-    ms: SpanField
-
-    def effects(self, arena: Arena) -> dict[str, Any]:
-        return {"sync_delay_ms": round(self.ms.draw(arena.rng))}
-
-
-class HungReads(_MachineFault):
-    """Make the victims' disk reads hang, with nothing cached."""
-
-    fault: Literal["hung_reads"]
-
-    def effects(self, arena: Arena) -> dict[str, Any]:
-        del arena
-        return {"reads_hang": True}
-
-
-class ClockSkew(_MachineFault):
-    """Shift the victims' wall clocks, and speed up or slow down the clocks that they use for timeouts."""
-
-    fault: Literal["clock_skew"]
-    # A negative offset sets the clock back.
-    offset_ms: int = Field(default=0, ge=-86_400_000, le=86_400_000)
-    drift_ppm: int = Field(default=0, ge=-500_000, le=500_000)
-
-    def effects(self, arena: Arena) -> dict[str, Any]:
-        del arena
-        return {"clock_offset_ms": self.offset_ms, "clock_drift_ppm": self.drift_ppm}
-
-
-class Stall(_MachineFault):
-    """Block the victims' event loops once, as a long garbage collection pause or CPU steal would."""
-
-    needs_duration: ClassVar[bool] = False
-
-    fault: Literal["stall"]
-    ms: SpanField
-
-    def effects(self, arena: Arena) -> dict[str, Any]:
-        return {"stall_ms": round(self.ms.draw(arena.rng))}
-
-
-class _FatalDiskFault(_MachineFault):
+class FatalDiskFault(MachineFault):
     """A disk fault that makes its victims exit. Healing restarts them."""
 
     def inject(self, arena: Arena, state: FaultState) -> Steps:
@@ -118,30 +62,8 @@ class _FatalDiskFault(_MachineFault):
             arena.ensure_running(state.victims)
 
 
-class SyncFailure(_FatalDiskFault):
-    """Fail the victims' next disk sync. They must exit immediately with status 1, whatever they hold in memory."""
-
-    fault: Literal["sync_failure"]
-
-    def effects(self, arena: Arena) -> dict[str, Any]:
-        del arena
-        return {"sync_fails": True}
-
-
-class InjectedDiskFull(_FatalDiskFault):
-    """Fail the victims' next write with a disk-full error, simulated in the node's storage layer."""
-
-    fault: Literal["write_failure"]
-
-    def effects(self, arena: Arena) -> dict[str, Any]:
-        del arena
-        return {"disk_full": True}
-
-
-class DiskFull(_FatalDiskFault):
-    """Set an operating system limit on the victims' file sizes, so that writes fail until the victims restart."""
-
-    fault: Literal["disk_full"]
+class DiskFull(FatalDiskFault):
+    """Like `full-disk`, but the write really fails, because the operating system limits the size of files."""
 
     @property
     def needs_local(self) -> bool:

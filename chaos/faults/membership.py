@@ -29,7 +29,6 @@ class MembershipStep(ChaosFault):
 class AddNode(MembershipStep):
     """Start a new node that joins the cluster, and wait until it has received its share of the replicas."""
 
-    fault: Literal["add_node"]
     # The default is the AZ with the fewest nodes.
     az: Literal["az-a", "az-b", "az-c"] | None = None
 
@@ -57,7 +56,6 @@ class RemoveNode(MembershipStep):
 
     hits_nodes: ClassVar[bool] = True
 
-    fault: Literal["remove_node"]
     victim: Victim
 
     def inject(self, arena: Arena, state: FaultState) -> Steps:
@@ -75,7 +73,6 @@ class LoseNode(MembershipStep):
 
     hits_nodes: ClassVar[bool] = True
 
-    fault: Literal["lose_node"]
     victim: Victim
 
     def inject(self, arena: Arena, state: FaultState) -> Steps:

@@ -2,22 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any, ClassVar, Literal
+from collections.abc import Callable, Sequence
+from typing import Any, ClassVar
 
-from pydantic import field_validator
+from pydantic import ValidationError, field_validator
 
 from chaos.faults.base import Arena, ChaosFault, FaultState, Steps
-from runtime.spelling import did_you_mean
+from topology.settings.error_messages import model_error_reason
 
 
 class Mix(ChaosFault):
     """Inject one of several faults, chosen at random each time based on the seed."""
 
-    # All other fault types, by name. Filled in by chaos.faults.registry.
-    known: ClassVar[dict[str, type[ChaosFault]]] = {}
+    # Finds a fault type by name. Set by chaos.faults.registry.
+    class_of: ClassVar[Callable[[object], type[ChaosFault]]]
 
-    fault: Literal["mix"]
     # The faults to choose from. They omit `at`, `for`, `every` and `times`, which the mix provides.
     of: tuple[dict[str, Any], ...]
 
@@ -34,12 +33,16 @@ class Mix(ChaosFault):
     def make(cls, values: dict[str, Any]) -> ChaosFault:
         """Build a fault from one entry of `of`. Raises ValueError if the entry is invalid."""
         type_name = values.get("fault")
-        if type_name not in cls.known:
-            known = did_you_mean(str(type_name), cls.known) or f"; expected one of: {', '.join(cls.known)}"
-            raise ValueError(f"unknown fault {type_name!r}{known}")
-        if cls.known[type_name].is_permanent:
-            raise ValueError(f"{type_name} changes the cluster permanently, so it cannot be part of a mix")
-        return cls.known[type_name].model_validate({**values, "at": 0, "for": 0})
+        kind = Mix.class_of(type_name)
+        if kind.is_permanent or kind is Mix:
+            reason = "chooses among other faults" if kind is Mix else "changes the cluster permanently"
+            raise ValueError(f"{type_name} {reason}, so it cannot be part of a mix")
+        try:
+            return kind.model_validate({**values, "at": 0, "for": 0})
+        except ValidationError as error:
+            details = error.errors()[0]
+            reason = model_error_reason(kind, details).removeprefix("Value error, ")
+            raise ValueError(": ".join(map(str, (type_name, *details["loc"], reason)))) from None
 
     @property
     def uses_injection(self) -> bool:
@@ -53,7 +56,7 @@ class Mix(ChaosFault):
         chosen = self.make(arena.rng.choice(self.of))
         state.saved["chosen"] = chosen
         state.is_from_mix = True
-        state.type_name = str(getattr(chosen, "fault", ""))
+        state.type_name = chosen.fault
         return chosen.inject(arena, state)
 
     def heal(self, arena: Arena, state: FaultState) -> None:

@@ -14,7 +14,6 @@ CATCH_UP_TIMEOUT_S = 60.0
 class Kill(ChaosFault):
     """Send SIGKILL to the victims. They are restarted when the fault is healed."""
 
-    fault: Literal["kill"]
     victim: Victim
 
     def inject(self, arena: Arena, state: FaultState) -> None:
@@ -28,7 +27,6 @@ class Kill(ChaosFault):
 class Pause(ChaosFault):
     """Send SIGSTOP to the victims. They stop responding, but their connections stay open."""
 
-    fault: Literal["pause"]
     victim: Victim
 
     def inject(self, arena: Arena, state: FaultState) -> None:
@@ -53,7 +51,6 @@ class Pause(ChaosFault):
 class Stop(ChaosFault):
     """Send SIGTERM to the victims, which drain (nodes transfer leadership) and exit. Healing restarts them."""
 
-    fault: Literal["stop"]
     victim: Victim
 
     def inject(self, arena: Arena, state: FaultState) -> None:
@@ -70,7 +67,7 @@ class RollingRestart(ChaosFault):
 
     needs_duration: ClassVar[bool] = False
 
-    fault: Literal["rolling_restart"]
+    # `all` includes the routers.
     of: Literal["nodes", "all"] = "nodes"
 
     def inject(self, arena: Arena, state: FaultState) -> Steps:
@@ -101,8 +98,6 @@ class RestartAll(ChaosFault):
     """Simulate a power outage by killing all processes at once and then restarting them."""
 
     needs_duration: ClassVar[bool] = False
-
-    fault: Literal["restart_all"]
 
     def inject(self, arena: Arena, state: FaultState) -> Steps:
         state.victims = [member.name for member in arena.target.members]

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Literal
-
 from chaos.faults.base import Arena, ChaosFault, FaultState
 from chaos.targets.regions import regions_of
 
@@ -11,7 +9,6 @@ from chaos.targets.regions import regions_of
 class KillRegion(ChaosFault):
     """Send SIGKILL to every process in a region. They are restarted when the fault is healed."""
 
-    fault: Literal["kill_region"]
     region: str
 
     def inject(self, arena: Arena, state: FaultState) -> None:

@@ -2,46 +2,55 @@
 
 from __future__ import annotations
 
-from typing import get_args
-
 from chaos.faults import background, containers, damage, machine, membership, mix, network, processes, regions, splits
 from chaos.faults.base import ChaosFault
+from chaos.faults.requests import RequestFault
+from chaos.faults.shared import derive
+from runtime.spelling import expected_one_of
+from topology.base import faults as table
 
-CLASSES: tuple[type[ChaosFault], ...] = (
-    processes.Kill,
-    processes.Pause,
-    processes.Stop,
-    processes.RollingRestart,
-    processes.RestartAll,
-    network.Isolate,
-    network.Cut,
-    network.Reset,
-    network.SlowLink,
-    machine.SlowSync,
-    machine.HungReads,
-    machine.SyncFailure,
-    machine.InjectedDiskFull,
-    machine.DiskFull,
-    machine.ClockSkew,
-    machine.Stall,
-    damage.Damage,
-    membership.AddNode,
-    membership.RemoveNode,
-    membership.LoseNode,
-    splits.SplitPartition,
-    background.KillWorkers,
-    background.ArchiveAway,
-    regions.KillRegion,
-    mix.Mix,
-    containers.Disconnect,
-)
+SCENARIO_ONLY: dict[str, type[ChaosFault]] = {
+    "stop": processes.Stop,
+    "rolling_restart": processes.RollingRestart,
+    "restart_all": processes.RestartAll,
+    "slow_link": network.SlowLink,
+    "disk_full": machine.DiskFull,
+    "damage": damage.Damage,
+    "add_node": membership.AddNode,
+    "remove_node": membership.RemoveNode,
+    "lose_node": membership.LoseNode,
+    "split": splits.SplitPartition,
+    "kill_workers": background.KillWorkers,
+    "archive_away": background.ArchiveAway,
+    "kill_region": regions.KillRegion,
+    "mix": mix.Mix,
+    "disconnect": containers.Disconnect,
+}
 
 
-def type_name_of(kind: type[ChaosFault]) -> str:
-    """Return the value of `fault:` that selects this class."""
-    type_name: str = get_args(kind.model_fields["fault"].annotation)[0]
-    return type_name
+def _base_of(row: table.Fault) -> type[ChaosFault]:
+    if row.victims == "processes":
+        return processes.Kill if row.name == "kill" else processes.Pause
+    if row.victims == "nodes":
+        return machine.FatalDiskFault if row.stops_node else machine.MachineFault
+    return network.LinkFault if row.victims == "links" else RequestFault
 
 
-FAULTS: dict[str, type[ChaosFault]] = {type_name_of(kind): kind for kind in CLASSES}
-mix.Mix.known = {type_name: kind for type_name, kind in FAULTS.items() if kind is not mix.Mix}
+CANONICAL = {row.name: derive(row, _base_of(row)) for row in table.FAULTS} | SCENARIO_ONLY
+FAULTS = CANONICAL | {alias: CANONICAL[row.name] for row in table.FAULTS for alias in row.aliases}
+
+
+def class_of(name: object) -> type[ChaosFault]:
+    """Return the fault type for any spelling of its name or alias. Raises ValueError."""
+    for known, kind in FAULTS.items():
+        if table.fault_name(known) == table.fault_name(name):
+            return kind
+    reason = f"unknown fault {name!r}" if name else "`fault:` is required"
+    raise ValueError(reason + expected_one_of(str(name or ""), CANONICAL))
+
+
+def descriptions(*, with_aliases: bool) -> dict[str, str]:
+    return {name: kind.__doc__ or "" for name, kind in (FAULTS if with_aliases else CANONICAL).items()}
+
+
+mix.Mix.class_of = class_of

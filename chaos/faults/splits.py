@@ -5,7 +5,7 @@ The step is never undone. It ends when the new partition appears in the catalog,
 
 from __future__ import annotations
 
-from typing import ClassVar, Literal
+from typing import ClassVar
 
 from pydantic import Field
 
@@ -24,7 +24,6 @@ class SplitPartition(ChaosFault):
     needs_duration: ClassVar[bool] = False
     is_permanent: ClassVar[bool] = True
 
-    fault: Literal["split"]
     partition: int = Field(ge=1)
 
     def inject(self, arena: Arena, state: FaultState) -> Steps:

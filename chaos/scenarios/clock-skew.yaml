@@ -11,14 +11,14 @@ workload:
   eventual: {}
   probes: {}
 faults:
-  - fault: clock_skew
+  - fault: clock
     name: ahead
     victim: leader of partition 3
     offset_ms: 180000
     drift_ppm: 100000
     at: 3
     for: 18
-  - fault: clock_skew
+  - fault: clock
     victim: other than ahead
     offset_ms: -240000
     at: 5

@@ -11,7 +11,7 @@ workload:
   eventual: {}
   probes: {}
 faults:
-  - fault: hung_reads
+  - fault: hang-reads
     name: hung
     victim: leader of partition 3
     at: 3

@@ -27,11 +27,11 @@ faults:
       - {fault: reset, victim: any node}
       - {fault: slow_link, victim: any node, latency_ms: 10..60, jitter_ms: 20}
       - {fault: slow_link, victim: any az, loss_percent: 2..5}
-      - {fault: slow_sync, victim: any node, ms: 50..300}
-      - {fault: sync_failure, victim: any node}
-      - {fault: write_failure, victim: any node}
+      - {fault: slow-disk, victim: any node, ms: 50..300}
+      - {fault: fail-sync, victim: any node}
+      - {fault: full-disk, victim: any node}
       - {fault: stop, victim: any node}
-      - {fault: clock_skew, victim: any node, offset_ms: 3600000}
+      - {fault: clock, victim: any node, offset_ms: 3600000}
       - {fault: stall, victim: any node, ms: 200..1500}
   - fault: kill
     victim: any router

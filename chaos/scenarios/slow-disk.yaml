@@ -11,7 +11,7 @@ workload:
   eventual: {}
   probes: {}
 faults:
-  - fault: slow_sync
+  - fault: slow-disk
     name: slow
     victim: leader of partition 3
     ms: 100..250

@@ -11,7 +11,7 @@ workload:
   eventual: {}
   probes: {}
 faults:
-  - fault: sync_failure
+  - fault: fail-sync
     name: failed
     victim: leader of partition 3
     at: 3

@@ -35,10 +35,10 @@ class FrequentProbe:
             for node_id, channel in self._channels.items()
         }
 
-    def statuses(self, timeout_s: float) -> list[NodeStatus]:
+    def statuses(self, timeout_s: float, skipped: frozenset[str] = frozenset()) -> list[NodeStatus]:
         """Return the statuses of the nodes that respond within the timeout."""
-        tasks = [self._loop.create_task(self._query(node_id, timeout_s)) for node_id in self._calls]
-        return [status for status in self._loop.run_until_complete(asyncio.gather(*tasks)) if status is not None]
+        tasks = [self._loop.create_task(self._query(node, timeout_s)) for node in self._calls if node not in skipped]
+        return [status for status in self._loop.run_until_complete(asyncio.gather(*tasks)) if status] if tasks else []
 
     async def _query(self, node_id: str, timeout_s: float) -> NodeStatus | None:
         try:

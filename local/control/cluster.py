@@ -6,15 +6,17 @@ majority is back.
 
 from __future__ import annotations
 
+import signal
 from collections.abc import Mapping
-from contextlib import closing, suppress
+from contextlib import closing, nullcontext, suppress
 from typing import Final
 
 import grpc
 
 from local.base.errors import EXIT_USAGE, CommandError
+from local.base.processes import ProcessTable, send
 from local.clients.console_api import ConsoleApi, best_api
-from local.clients.faults import FaultClient
+from local.clients.faults import FaultClient, FaultError
 from local.clients.frequent_probe import FrequentProbe
 from local.clients.node_admin import COMMAND_TIMEOUT_S, Operator
 from local.clients.status_probe import node_channels, query_routers
@@ -28,6 +30,7 @@ from local.supervision.supervisor import Supervisor
 from topology.settings.certificates import operator_certificates
 from topology.status.snapshot import Snapshot
 from wire import catalog_pb2, data_pb2
+from wire.fault_rules import RulesByNode
 from wire.services import ADMIN_TRANSFER
 
 STATUS_TIMEOUT_S: Final = 5.0
@@ -48,6 +51,8 @@ class ControlledCluster:
         self._members = self._first_members = folder.members()
         self._certificates = operator_certificates(self.settings)
         self._applied = FaultEffect()
+        self._rule_ids: dict[str, set[str]] = {}
+        self._has_shifted_clock = False
         self._delays_ms: Mapping[Delay, int] = {}
         self._probe = FrequentProbe(self.settings, self._cluster_id)
 
@@ -63,13 +68,14 @@ class ControlledCluster:
             self._probe = FrequentProbe(self.settings, self._cluster_id)
 
     def close(self) -> None:
+        self._signal(self._applied.paused, signal.SIGCONT)
         self._probe.close()
 
     # --- observing
 
     def snapshot(self) -> Snapshot:
         """Return the statuses of the nodes that respond and are not in a zone that is cut off."""
-        statuses = self._probe.statuses(STATUS_TIMEOUT_S)
+        statuses = self._probe.statuses(STATUS_TIMEOUT_S, self._applied.paused)
         return Snapshot(status for status in statuses if status.az not in self._applied.cut_zones)
 
     def require_majority(self, action: str) -> None:
@@ -82,7 +88,7 @@ class ControlledCluster:
         """Whether the reachable nodes can resume service. A rule set by `trizone fault` may prevent that."""
         snapshot, own = self.snapshot(), rules_of(self._applied, self.settings)
         has_other_rules = any(len(status.faults) > len(own[node]) for node, status in snapshot.statuses.items())
-        return snapshot.has_majority and not has_other_rules and not self._applied.drops_responses
+        return snapshot.has_majority and not (has_other_rules or self._applied.drops_responses or self._applied.rules)
 
     def leader(self) -> str:
         """The node that leads the most data partitions, once the elections are over."""
@@ -134,15 +140,31 @@ class ControlledCluster:
     def apply(self, fault: FaultEffect) -> None:
         """Replace the applied fault with `fault`, and wait until the cluster has recovered as far as `fault` allows."""
         before, self._applied = self._applied, fault
-        self.supervisor.kill_some(sorted(fault.killed - before.killed))
-        self.start(before.killed - fault.killed)
-        self._set_rules(before, fault)
+        repaired = before.failing - fault.failing
+        self._signal(before.paused - fault.paused, signal.SIGCONT)
+        self.supervisor.kill_some(sorted((fault.killed - before.killed) | repaired))
+        self.start((before.killed | repaired) - fault.killed)
+        self._signal(fault.paused, signal.SIGSTOP)
+        self._set_rules(fault)
         if self._will_recover():
             self._await_service()
         if self.snapshot().has_majority:
             self._set_delays(fault.delays_ms)
         if (fault.throttles or self.throttles.has_any) and self.is_serving and not fault.drops_responses:
             self.throttles.set_only(fault.throttles)
+
+    def send_once(self, rules: RulesByNode) -> None:
+        """Send rules to those of their nodes that are running and not paused."""
+        nodes = (self.supervisor.running() - self._applied.paused) & rules.keys()
+        if rules and not nodes:
+            raise CommandError(f"{', '.join(rules)}: down or paused", hint="heal those faults first")
+        for node in nodes:
+            with self._fault_client(node) as client:
+                client.set(rules[node], keep=True)
+
+    def _signal(self, names: frozenset[str], number: signal.Signals) -> None:
+        for record in ProcessTable(self.folder.run_path).live(names):
+            send(record, number)
 
     def start(self, names: frozenset[str]) -> None:
         if names:
@@ -179,10 +201,15 @@ class ControlledCluster:
 
         With `is_strict`, raises CommandError if the cluster cannot be returned to its initial state.
         """
+        self._signal(self._applied.paused, signal.SIGCONT)
+        if self._applied.failing:
+            self.supervisor.kill_some(sorted(self._applied.failing))
+        if is_strict and self._has_shifted_clock:
+            raise CommandError("the clock of a node was changed", hint=_REPLACE)
         if is_strict and self._members != self._first_members:
             raise CommandError("the nodes, routers or partitions have changed", hint=_REPLACE)
         was_broken = self._applied != FaultEffect(cluster=self._applied.cluster)
-        self._applied = FaultEffect()
+        self._applied, self._rule_ids = FaultEffect(), {}
         snapshot = self.snapshot()
         # Reading the process table is slow, and a process that is connected is running.
         is_connected = len(snapshot.statuses) == len(self.settings.nodes) and not was_broken
@@ -205,12 +232,18 @@ class ControlledCluster:
             self._set_delays({})
             self.catch_up(indexes=False)
 
-    def _set_rules(self, before: FaultEffect, fault: FaultEffect) -> None:
-        old, new = rules_of(before, self.settings), rules_of(fault, self.settings)
-        for node in sorted(self.supervisor.running() & new.keys()):
-            ended = {rule.id for rule in old[node]} - {rule.id for rule in new[node]}
+    def _set_rules(self, fault: FaultEffect) -> None:
+        new = rules_of(fault, self.settings)
+        for node in sorted((self.supervisor.running() - fault.paused) & new.keys()):
+            ids = {rule.id for rule in new[node]}
+            ended, self._rule_ids[node] = self._rule_ids.get(node, ids) - ids, ids
+            self._has_shifted_clock |= any(rule.machine.clock_offset_ms for rule in new[node])
             if ended or new[node]:
-                with self._fault_client(node) as client:
+                # A node whose disk is failing can exit at any moment.
+                with (
+                    suppress(FaultError) if node in fault.failing else nullcontext(),
+                    self._fault_client(node) as client,
+                ):
                     # Rules that were set before are set again, because a restarted node has lost them.
                     client.set(new[node], keep=True)
                     if ended:

@@ -6,6 +6,7 @@ Invariant: when a method returns, its fault has taken effect, or has ended, on e
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import count
@@ -18,7 +19,7 @@ from dynamo.errors import DynamoError
 from local.base.errors import EXIT_USAGE, CommandError, unknown_name
 from local.clients.console_api import NoResponse, Refused
 from local.clients.request_log import POSITION_PATTERN, Cursor, RequestLogs
-from local.control import seeds
+from local.control import faults, seeds
 from local.control.access import Login, control_address, control_directory
 from local.control.captures import Captures
 from local.control.cluster import ControlledCluster
@@ -34,7 +35,9 @@ from local.reset.resetter import Resetter
 from local.security.credentials import DEFAULT_REGION, read_accounts
 from local.seed.model import Seed
 from local.seed.remembered import Source, environment_region, remember_seed, remembered_region, remembered_source
+from runtime.clock import SystemClock
 from runtime.json_type import Json
+from topology.base.faults import InvalidFault, find_fault, normalized, request_rule
 from topology.settings.cluster import ClusterSettings
 
 METHODS: Final = (
@@ -42,7 +45,7 @@ METHODS: Final = (
     *("settle", "expire_items", "split", "leader", "knows_key", "requests"),
     *("kill", "kill_leader", "failover_after_write", "cut_zone", "cut_region", "lose_region", "throttle"),
     *("stale_reads", "delay_indexes", "delay_streams", "heal", "restart", "target"),
-    *("request_fault", "injections"),
+    *("fault", "request_fault", "injections"),
 )
 # The limit on the number of faults between two repairs.
 FAULTS_MAX: Final = 10_000
@@ -80,6 +83,8 @@ class Controller:
         self._ids = count(1)
         self._faults: dict[int, FaultEffect] = {}
         self._targets: dict[int, str] = {}
+        # The monotonic times at which the faults with a duration end.
+        self._ends_s: dict[int, float] = {}
         self._rules = RequestRules(folder)
         # The armed failover with the id of its fault, and the errors of earlier failovers by fault id.
         self._failover: tuple[int, Failover] | None = None
@@ -90,9 +95,9 @@ class Controller:
         return self._clusters[self._default].settings
 
     @property
-    def awaits_write(self) -> bool:
-        """Whether a failover is armed, so that `poll` has to be called."""
-        return self._failover is not None
+    def needs_polling(self) -> bool:
+        """Whether a failover is armed or a fault has a duration, so that `poll` has to be called."""
+        return self._failover is not None or bool(self._ends_s)
 
     def close(self) -> None:
         self._resetter.close()
@@ -194,7 +199,7 @@ class Controller:
         self._disarm()
         self._needs_repair = True
         self._rules.end_test()
-        self._faults, self._targets, self._failover_errors = {}, {}, {}
+        self._faults, self._targets, self._failover_errors, self._ends_s = {}, {}, {}, {}
         for cluster in self._clusters.values():
             cluster.repair(is_strict=self._is_owned)
         self._regions.pause_only(frozenset())
@@ -211,6 +216,24 @@ class Controller:
         return region or self._first_region
 
     # --- faults: each method returns the fault's id, for `heal`, and its target
+
+    def fault(self, *, fault: str, region: AnyRegion | None = None, **given: object) -> Json:
+        """Inject a fault from the table of faults. Without `for`, it lasts until it is healed."""
+        key = self._key_of(region)
+        try:
+            values = (kind := find_fault(fault)).checked(given)
+            if kind.victims == "requests":
+                return self.request_fault(**request_rule(values) | {"region": region})
+            effect, once = faults.effect_of(kind, values, self._clusters[key].settings, f"test-{next(self._ids)}")
+        except InvalidFault as error:
+            raise CommandError(str(error), hint="see docs/reference/faults.md", exit_code=EXIT_USAGE) from error
+        for name in effect.killed | effect.paused | effect.failing:
+            self._clusters[key].supervisor.require_member(name)
+        result = self._inject(values["victim"], replace(effect, cluster=key))
+        self._clusters[key].send_once(once)
+        if normalized(given).get("for"):
+            self._ends_s[result["fault"]] = SystemClock.monotonic() + values["for"]
+        return result
 
     def kill(self, *, node: str, region: AnyRegion | None = None) -> Json:
         key = self._key_of(region)
@@ -230,7 +253,14 @@ class Controller:
         return result
 
     def poll(self) -> None:
-        """Run the armed failover if a write has arrived. No client awaits the result, so `heal` reports any error."""
+        """End the faults whose time is up, and run the armed failover if a write has arrived.
+
+        No client awaits the result, so a later `heal` reports a failed failover or a cluster that has not recovered.
+        """
+        for number in [number for number, end_s in self._ends_s.items() if end_s <= SystemClock.monotonic()]:
+            del self._ends_s[number]
+            with suppress(CommandError, Refused, NoResponse, OSError):
+                self.heal(fault=number)
         if self._failover is not None:
             number, failover = self._failover
             try:
@@ -349,7 +379,7 @@ class Controller:
             names = cluster.processes if node is None else frozenset({node})
             for number, fault in self._faults.items():
                 if fault.cluster == key:
-                    self._faults[number] = replace(fault, killed=fault.killed - names)
+                    self._faults[number] = replace(fault, killed=fault.killed - names, failing=fault.failing - names)
             cluster.start(names)
         self._apply()
         self.settle()

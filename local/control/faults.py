@@ -11,7 +11,7 @@ from typing import Final, Literal
 
 from local.base.errors import EXIT_USAGE, CommandError
 from local.clients.faults import ANY, OUT
-from topology.base.faults import find_fault
+from topology.base.faults import Arguments, Fault, find_fault, processes_named
 from topology.settings.cluster import REPLICA_DELAY_MS_MAX, ClusterSettings
 from wire.fault_rules import RulesByNode, link_rule
 
@@ -43,6 +43,11 @@ class FaultEffect:
     # The key of the cluster that it applies to. None: every cluster.
     cluster: str | None = None
     killed: frozenset[str] = frozenset()
+    paused: frozenset[str] = frozenset()
+    # Nodes that exit when they next use their disk. Healing restarts them.
+    failing: frozenset[str] = frozenset()
+    # Rules from the table of faults. The cluster may be unable to serve while they last.
+    rules: tuple[RulesByNode, ...] = ()
     cut_zones: frozenset[str] = frozenset()
     # Nodes carry out the routers' requests, but their responses do not arrive.
     drops_responses: bool = False
@@ -60,6 +65,9 @@ def combined(faults: Iterable[FaultEffect], cluster: str) -> FaultEffect:
     return FaultEffect(
         cluster=cluster,
         killed=frozenset(name for fault in own for name in fault.killed),
+        paused=frozenset(name for fault in own for name in fault.paused),
+        failing=frozenset(name for fault in own for name in fault.failing),
+        rules=tuple(rules for fault in own for rules in fault.rules),
         cut_zones=frozenset(zone for fault in own for zone in fault.cut_zones),
         drops_responses=any(fault.drops_responses for fault in own),
         delays_ms=dict(sorted(delay for fault in own for delay in fault.delays_ms.items())),
@@ -74,7 +82,7 @@ def rules_of(fault: FaultEffect, settings: ClusterSettings) -> RulesByNode:
     Routers stay on the healthy side of a cut, because AWS's load balancer sends clients to a zone that works.
     """
     zones = {node.id: node.az for node in settings.nodes}
-    rules: RulesByNode = {node: [] for node in zones}
+    rules: RulesByNode = {node: [rule for added in fault.rules for rule in added.get(node, ())] for node in zones}
     isolate, routers = find_fault("isolate"), dict.fromkeys(settings.routing_zones, "")
     for zone in sorted(fault.cut_zones):
         values = isolate.checked({"victim": zone, "for": RULE_S})
@@ -84,6 +92,20 @@ def rules_of(fault: FaultEffect, settings: ClusterSettings) -> RulesByNode:
         for own in rules.values():
             own.append(link_rule(for_s=RULE_S, id="responses", router=ANY, direction=OUT, cut=True))
     return rules
+
+
+def effect_of(kind: Fault, values: Arguments, settings: ClusterSettings, id: str) -> tuple[FaultEffect, RulesByNode]:
+    """Return the lasting effect of a fault from the table, and the rules to send only once. Raises InvalidFault."""
+    if kind.name == "kill":
+        return FaultEffect(killed=frozenset(processes_named(values["victim"], settings.zones))), {}
+    zones = {node.id: node.az for node in settings.nodes}
+    # A rule that has acted expires at once, because any unknown rule stops `heal` from waiting for the recovery.
+    rules = kind.rules({**values, "for": 0.001 if kind.acts_once else RULE_S}, zones, settings.routing_zones, id)
+    if kind.name == "pause":
+        return FaultEffect(paused=frozenset(rules)), {}
+    if kind.stops_node:
+        return FaultEffect(failing=frozenset(rules)), rules
+    return (FaultEffect(), rules) if kind.acts_once else (FaultEffect(rules=(rules,)), {})
 
 
 def delay_ms_of(seconds: object) -> int:

@@ -109,7 +109,7 @@ def _run(controller: Controller, listener: socket.socket, login: Login, stops: S
         selector.register(arrived, selectors.EVENT_READ)
         selector.register(stops.wake, selectors.EVENT_READ)
         while not stops.take():
-            selector.select(FAILOVER_POLL_S if controller.awaits_write else IDLE_S)
+            selector.select(FAILOVER_POLL_S if controller.needs_polling else IDLE_S)
             if requests.empty():
                 controller.poll()
                 continue

@@ -75,6 +75,30 @@ export interface RequestRule extends Scope {
   lasting?: boolean;
 }
 
+type Victim = { victim: string; region?: string };
+type Links = Victim & { to?: string; direction?: "both" | "in" | "out"; only?: "all" | "nodes" | "routers" };
+/** In seconds. By default, the fault lasts until it is healed. */
+type Duration = { for?: number };
+
+/** The parameters of each fault in docs/reference/faults.md. */
+export interface FaultParameters {
+  "kill": Victim;
+  "pause": Victim & Duration;
+  "stall": Victim & { ms: number };
+  "cut": Omit<Links, "only"> & Duration & { to: string };
+  "isolate": Links & Duration;
+  "delay": Links & Duration & { ms: number; jitterMs?: number };
+  "loss": Links & Duration & { percent: number };
+  "bandwidth": Links & Duration & { bytesPerS: number };
+  "reset": Links;
+  "slow-disk": Victim & Duration & { ms: number };
+  "hang-reads": Victim & Duration;
+  "fail-sync": Victim & Duration;
+  "full-disk": Victim & Duration;
+  "clock": Victim & Duration & { offsetMs?: number; driftPpm?: number };
+  "request": Omit<RequestRule, "shapes" | "lasting"> & Duration & { kind: RequestFaultKind };
+}
+
 /** An entry of the request log, as `trizone requests --json` prints it. Items and keys are DynamoDB JSON. */
 export interface LoggedRequest {
   /** A human-readable summary on one line. */
@@ -115,6 +139,11 @@ export interface Cluster {
     credentials: { accessKeyId: string; secretAccessKey: string };
   };
 
+  /** Injects any fault of `trizone fault`, as in `fault("delay", { victim: "n1", to: "n2", ms: 200 })`. */
+  fault<Name extends keyof FaultParameters>(
+    name: Name,
+    parameters: FaultParameters[Name],
+  ): Promise<Name extends "request" ? RequestFault : Fault>;
   /** Kills a node such as `n2`, or the router `r1`. Healing restarts it. */
   kill(node: string, region?: string): Promise<Fault>;
   /** Kills the leader, and waits for a new one. */

@@ -16,19 +16,20 @@ function session() {
 /** @param {string} method @param {object} [args] */
 const call = async (method, args) => session().control.call(method, args);
 
-/** @param {string} method @param {object} [args] @returns {Promise<any>} */
+/** @param {string} method @param {Record<string, unknown>} [args] @returns {Promise<any>} */
 async function inject(method, args) {
   const { control } = session();
   session().hasFaults = true;
   const { fault, target } = await control.call(method, args);
   const isFailover = method === "failover_after_write";
+  const isForRequests = method === "request_fault" || args?.fault === "request";
   const injected = {
     target,
     async heal() {
       await control.call("heal", { fault });
       if (isFailover) injected.target ||= (await control.call("target", { fault })).target;
     },
-    ...(method === "request_fault" && { injections: async () => (await control.call("injections", { fault })).count }),
+    ...(isForRequests && { injections: async () => (await control.call("injections", { fault })).count }),
     async [Symbol.asyncDispose]() {
       await injected.heal();
       if (!isFailover || injected.target) return;
@@ -40,6 +41,9 @@ async function inject(method, args) {
 
 /** @param {string} name */
 const snakeCase = (name) => name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
+
+/** @param {object} args */
+const snakeKeys = (args) => Object.fromEntries(Object.entries(args).map(([name, value]) => [snakeCase(name), value]));
 
 /** @type {import("./index").Cluster} */
 const cluster = {
@@ -71,10 +75,8 @@ const cluster = {
   staleReads: (seconds) => inject("stale_reads", { seconds }),
   delayIndexes: (seconds) => inject("delay_indexes", { seconds }),
   delayStreams: (seconds) => inject("delay_streams", { seconds }),
-  requestFault(kind, rule = {}) {
-    const members = Object.entries(rule).map(([name, value]) => [snakeCase(name), value]);
-    return inject("request_fault", { ...Object.fromEntries(members), kind });
-  },
+  requestFault: (kind, rule = {}) => inject("request_fault", { ...snakeKeys(rule), kind }),
+  fault: (name, parameters) => inject("fault", { ...snakeKeys(parameters ?? {}), fault: name }),
 
   requests: async (options) => (await call("requests", options)).requests,
   leader: async (region) => (await call("leader", { region })).node,

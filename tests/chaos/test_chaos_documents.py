@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from chaos import scenario, victims
-from chaos.faults.registry import FAULTS
+from chaos.faults.registry import CANONICAL
 from scripts import generate_chaos_page
 
 pytestmark = pytest.mark.unit
@@ -36,20 +36,24 @@ def test_the_readme_repeats_how_long_faults_stop_writes() -> None:
     assert row in generate_chaos_page.README.read_text(encoding="utf-8").splitlines()
 
 
-@pytest.mark.parametrize("name", ["my-own", "replace-a-node", "hot-and-split"])
-def test_the_example_of_a_scenario_loads(name: str) -> None:
+def example_scenario(name: str) -> scenario.Scenario:
     text = (ROOT / "docs" / "guides" / "breaking.md").read_text(encoding="utf-8")
     example = re.search(rf"```yaml\n(name: {name}.*?)```", text, re.DOTALL)
     assert example is not None
-    assert scenario.load(example[1], "breaking.md").name == name
+    return scenario.load(example[1], "breaking.md")
+
+
+@pytest.mark.parametrize("name", ["my-own", "replace-a-node", "hot-and-split", "bad-day"])
+def test_the_example_of_a_scenario_loads(name: str) -> None:
+    assert example_scenario(name).name == name
 
 
 def test_at_least_twelve_scenarios_and_three_stories_of_a_lost_az_use_every_fault() -> None:
     loaded = [scenario.load_file(scenario.FOLDER / f"{name}.yaml") for name in scenario.names()]
     assert len(loaded) >= 12
     assert {one.name for one in loaded} >= {"az-flapping-then-second-node", "az-lost-and-back", "az-lost-during-deploy"}
-    used = {word for one in loaded for fault in one.faults for word in words(fault)}
-    assert not set(FAULTS) - used, "no scenario shows how it is used"
+    used = {word for one in (*loaded, example_scenario("bad-day")) for fault in one.faults for word in words(fault)}
+    assert used == set(CANONICAL), "scenarios must show every fault, under its canonical name"
 
 
 def words(fault: object) -> set[str]:

@@ -67,6 +67,9 @@ class Scripted(ChaosFault):
         CLOCK.advance(self.healing_s)
         if self.fails_in == "heal":
             raise TargetError("it cannot be mended")
+        if self.fails_in == "interrupt" and not state.saved:
+            state.saved["failed"] = True
+            raise KeyboardInterrupt
         if self.fails_in == "heal once" and not state.saved:
             state.saved["failed"] = True
             # Not only what a target raises: also a defect keeps no other fault from being healed.
@@ -198,3 +201,11 @@ def test_a_seed_decides_times_and_randomness_of_every_injection() -> None:
     assert len(drawn(7)) == 5
     assert [at_s for at_s, _, _ in drawn(7)] == sorted(at_s for at_s, _, _ in drawn(7))
     assert len({figure for _, _, figure in drawn(7)}) == 5
+
+
+def test_fault_is_healed_again_after_ctrl_c_interrupts_its_healing(story: list[str]) -> None:
+    interrupted = executor((scripted(same(story), "a", fails_in="interrupt"), 0.1))
+    with pytest.raises(KeyboardInterrupt):
+        interrupted.run(0.0)
+    interrupted.heal_all()
+    assert (story, interrupted.unhealed) == (["inject a", "heal a", "heal a"], [])

@@ -48,7 +48,7 @@ def problems(text: str) -> list[str]:
 
 def test_a_good_file_loads_with_defaults() -> None:
     found = scenario.load(GOOD, "mine.yaml")
-    assert [type(fault).__name__ for fault in found.faults] == ["Kill", "Pause"]
+    assert [type(fault).__name__ for fault in found.faults] == ["kill", "pause"]
     assert found.workload.registers is not None
     assert found.workload.registers.clients == 8
     assert found.workload.bank is None
@@ -58,7 +58,11 @@ def test_a_good_file_loads_with_defaults() -> None:
 @pytest.mark.parametrize(
     ("old", "new", "expected"),
     [
-        ("fault: kill", "fault: kil", "mine.yaml:8: faults[0]: unknown fault 'kil'; did you mean kill?"),
+        (
+            "fault: kill",
+            "fault: kil",
+            "mine.yaml:8: faults[0]: unknown fault 'kil'; did you mean \"kill\"? Expected one of: kill",
+        ),
         ("fault: kill", "evry: 1\n    fault: kill", 'mine.yaml:8: faults[0].evry: unknown key; did you mean "every"?'),
         ("fault: kill", "fault: {a: 1}", "mine.yaml:8: faults[0]: unknown fault {'a': 1}"),
         (

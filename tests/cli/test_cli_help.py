@@ -27,8 +27,8 @@ LINE_COLUMNS_MAX = 78
 ACTIONS = {
     "up", "init", "down", "health", "start", "stop", "kill", "ttl sweep", "index delay", "index wait",
     "replica delay", "partition move", "upgrade finish", "stream delay", "stream retention", "stream rollover",
-    "fault cut", "fault delay", "fault loss", "fault reset", "fault az", "fault slow-disk", "fault fail-sync",
-    "fault hang-reads",
+    "fault cut", "fault delay", "fault loss", "fault reset", "fault isolate", "fault slow-disk", "fault fail-sync",
+    "fault hang-reads", "fault bandwidth",
     "fault full-disk", "fault clock", "fault stall", "fault pause", "fault kill", "fault clear", "load report",
     "node add", "node drain", "node remove", "node replace", "router add", "router remove", "encryption rotate",
     "console", "certs create", "certs renew", "certs client", "dax flush", "dax ttl", "run", "compile",

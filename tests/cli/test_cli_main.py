@@ -244,8 +244,10 @@ def test_nodes_that_other_machines_can_reach_are_warned_of(capsys: pytest.Captur
         ("upgrade finish --without n1,nn3", "node 'nn3' not found in this cluster; did you mean \"n3\"?"),
         ("kill N1", "process 'N1' not found in this cluster; did you mean \"n1\"?"),
         ("health r11", "process 'r11' not found in this cluster; did you mean \"r1\"?"),
+        ("fault slow_dsk n1", 'did you mean "slow-disk"? Expected one of: kill, pause'),
+        ("fault clock_skew n1 --offset_ms 5 --zzz", "--drift-ppm"),
         ("fault az azb", "AZ 'azb' not found in this cluster; did you mean \"az-b\"?"),
-        ("fault cut n1 R1", "node 'R1' not found in this cluster; did you mean \"r1\"?"),
+        ("fault cut n1 R1", "process or AZ 'R1' not found in this cluster; did you mean \"r1\"?"),
     ],
 )
 def test_a_misspelt_name_is_refused_with_the_nearest_one(tmp_path: Path, words: str, expected: str) -> None:

@@ -8,9 +8,9 @@ import time
 from collections.abc import Callable, Iterator
 
 import pytest
+from fault_rules import az_rules
 from in_process_cli import run_on
 
-from cli.faults import az_rules
 from local.clients.faults import ANY, FaultClient, FaultError, link_rule, machine_rule
 from local.data_dir.folder import ClusterFolder
 from testbed.harness.clients import make_table
@@ -185,7 +185,7 @@ def test_faults_by_command(cluster: LocalCluster, clients: dict[str, FaultClient
     assert run_on(cluster, "fault", "list").out == "no active faults\n"
     assert "n3: the process was stopped for 200 ms" in run_on(cluster, "fault", "pause", "n3", "--for", "0.2").out
     for arguments, said in {
-        ("cut", "n1", "zz"): "node 'zz' not found",
+        ("cut", "n1", "zz"): "process or AZ 'zz' not found",
         ("cut", "r1", "r2"): "there is no link between r1 and r2",
         ("az", "az-x"): "AZ 'az-x' not found",
     }.items():

@@ -9,9 +9,9 @@ from contextlib import ExitStack
 
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
+from fault_rules import az_rules
 from in_process_cli import run_on
 
-from cli.faults import az_rules
 from local.clients.faults import FaultClient, machine_rule
 from local.clients.status_probe import NodeProbe, query_cluster, query_routers
 from local.data_dir.folder import ClusterFolder

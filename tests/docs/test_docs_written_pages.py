@@ -8,7 +8,7 @@ import pytest
 from in_process_cli import leaves, tree
 
 from dynamo.partiql.expressions import NESTING_EXPRESSIONS_MAX
-from scripts import generate_api_support, generate_cli, generate_settings
+from scripts import generate_api_support, generate_cli, generate_faults, generate_settings
 from services.exports.api import PREFIX_BYTES_MAX
 from services.exports.export_filter import FILTER_BYTES_MAX
 from services.imports.api import REQUEST_BYTES_MAX
@@ -49,6 +49,10 @@ def test_the_reference_of_cluster_yaml_is_up_to_date() -> None:
 
 def test_the_reference_of_the_commands_is_up_to_date() -> None:
     assert generate_cli.PAGE.read_text(encoding="utf-8") == generate_cli.page(), "run `make cli-reference`"
+
+
+def test_fault_reference_is_current() -> None:
+    assert generate_faults.PAGE.read_text(encoding="utf-8") == generate_faults.page(), "run `make fault-reference`"
 
 
 def test_the_reference_of_the_commands_has_every_command_and_option() -> None:

@@ -6,9 +6,9 @@ from collections.abc import Collection
 from pathlib import Path
 
 import pytest
+from fault_rules import az_rules
 from in_process_cli import run_trizone
 
-from cli.faults import az_rules
 from cli.inspection.condition import port_finding
 from cli.upgrade import restart_blockers
 from local.base.errors import CommandError

@@ -174,6 +174,43 @@ def test_faults_can_end_in_any_order_even_without_a_majority(trizone_cluster: Cl
     assert count_of(orders) == 2
 
 
+def active_faults() -> list[str]:
+    return [fault["node"] for fault in json.loads(trizone("fault", "list", "--json"))]
+
+
+def test_named_faults_overlap_and_heal_in_any_order(trizone_cluster: Cluster, orders: Any) -> None:
+    leader = trizone_cluster.leader()
+    first, second = (trizone_cluster.fault("slow-disk", victim=leader, ms=5) for _ in range(2))
+    with trizone_cluster.fault("pause", victim=leader):
+        assert trizone_cluster.leader() != leader
+        first.heal()
+    assert active_faults() == [leader]
+    second.heal()
+    assert active_faults() == []
+    with trizone_cluster.fault("request", kind="lost-response", operation="UpdateItem"):
+        increment(orders)
+    assert count_of(orders, consistent=True) == 2
+
+
+def test_named_fault_ends_after_its_duration(trizone_cluster: Cluster, orders: Any) -> None:
+    trizone_cluster.fault("isolate", victim="r1", seconds=0.3)
+    increment(orders)
+    trizone_cluster.settle()
+    assert active_faults() == []
+
+
+def test_cluster_is_repaired_after_named_faults_that_were_not_healed(shared: SharedCluster) -> None:
+    with as_a_test(shared) as first:
+        first.fault("fail-sync", victim="n2")
+        first.fault("pause", victim="n3")
+    with as_a_test(shared) as second:
+        assert second.data_directory == first.data_directory
+        assert_whole(second)
+        second.fault("clock", victim="n1", offset_ms=86_400_000).heal()
+    with as_a_test(shared) as third:
+        assert third.data_directory != first.data_directory
+
+
 def test_clients_outlive_the_zone_of_the_leader_and_the_router(trizone_cluster: Cluster, orders: Any) -> None:
     leader = trizone_cluster.leader()
     with trizone_cluster.cut_zone(trizone_cluster.zones[trizone_cluster.nodes.index(leader)]):
@@ -209,6 +246,8 @@ def test_a_cut_region_serves_its_clients_and_catches_up_afterwards(trizone_clust
 def test_wrong_arguments_name_the_cause_and_break_nothing(trizone_cluster: Cluster, orders: Any) -> None:
     mistakes = {
         r"'n9' not found(.|\n)*n1, n2, n3": lambda: trizone_cluster.kill("n9"),
+        "expected one of: kill, pause": lambda: trizone_cluster.fault("xyz"),
+        "expected one of: victim, ms, for": lambda: trizone_cluster.fault("slow_disk", node="n1"),
         "'n0' not found": lambda: trizone_cluster.restart("n0"),
         r"zone 'az-x' not found(.|\n)*az-a": lambda: trizone_cluster.cut_zone("az-x"),
         "no two regions have tables": lambda: trizone_cluster.cut_region("us-west-2"),

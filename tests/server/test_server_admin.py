@@ -221,10 +221,11 @@ def test_a_button_becomes_rules_for_the_nodes_that_must_know() -> None:
 @pytest.mark.parametrize(
     ("request_", "text"),
     [
-        ({}, "unknown action None"),
-        ({"action": "kill", "target": "n9"}, "node 'n9' does not exist"),
+        ({}, "unknown fault None; expected one of: kill, pause"),
+        ({"action": "melt"}, "unknown action 'melt'"),
+        ({"action": "kill", "target": "n9"}, "'n9' not found"),
         ({"action": "pause", "target": "n1", "seconds": 3600}, "seconds must be a number from 1 to 60"),
-        ({"action": "cut", "target": "az-z", "seconds": 5}, "no AZ 'az-z'"),
+        ({"action": "cut", "target": "az-z", "seconds": 5}, "AZ 'az-z' not found"),
         ({"action": "cut", "target": "az-a", "seconds": "5"}, "seconds must be a number"),
         ({"action": "delay", "target": "az-a", "seconds": 5, "ms": True}, "ms must be a number"),
     ],
@@ -241,7 +242,7 @@ def test_az_fault_affects_a_regional_router_only_on_its_links_to_that_az(action:
     for node, az in targets.nodes.items():
         rules = rules_for(request | {"target": az}, targets)
         assert [name for name, own in rules.items() if any(rule.link.router for rule in own)] == [node]
-    with pytest.raises(InvalidFault, match="no AZ ''"):
+    with pytest.raises(InvalidFault, match="AZ '' not found"):
         rules_for(request, targets)
 
 

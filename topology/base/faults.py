@@ -34,6 +34,10 @@ class Parameter:
     choices: tuple[str, ...] = ()
 
     @property
+    def annotation(self) -> Any:
+        return Literal[self.choices] if self.choices else self.type
+
+    @property
     def expected(self) -> str:
         if self.choices:
             return f"one of {', '.join(self.choices)}"
@@ -83,26 +87,30 @@ class Fault:
     aliases: tuple[str, ...] = ()
 
     @property
+    def acts_once(self) -> bool:
+        """Whether the fault ends by itself, and leaves nothing to heal."""
+        return "reset" in self.fields or "stall_ms" in self.fields
+
+    @property
     def stops_node(self) -> bool:
         """Whether the victim exits when it next uses its disk."""
         return "sync_fails" in self.fields or "disk_full" in self.fields
 
     def checked(self, given: Arguments) -> Arguments:
         """Validate the arguments, and fill in the defaults. Raises InvalidFault."""
-        known, values = [parameter.name for parameter in self.parameters], {}
-        for key, value in given.items():
-            name = parameter_name(key)
+        known, values = [parameter.name for parameter in self.parameters], normalized(given)
+        for name in values:
             if name not in known:
-                raise InvalidFault(f"{self.name} has no parameter {key!r}{expected_one_of(key, known)}")
-            if name in values:
-                raise InvalidFault(f"`{name}` is given twice")
-            values[name] = value
+                raise InvalidFault(f"{self.name} has no parameter {name!r}{expected_one_of(name, known)}")
         values = {parameter.name: parameter.checked(values.get(parameter.name)) for parameter in self.parameters}
         if values.get("to") is not None and values.get("only", "all") != "all":
             raise InvalidFault("`only` cannot be combined with `to`")
+        self.require_effect(values)
+        return values
+
+    def require_effect(self, values: Arguments) -> None:
         if self.fields and not any(self.effects(values).values()):
             raise InvalidFault(f"{self.name} would have no effect; set {' or '.join(map(str, self.fields.values()))}")
-        return values
 
     def effects(self, values: Arguments) -> dict[str, Any]:
         """Return the fields of the fault's rules."""
@@ -128,14 +136,12 @@ class Fault:
         raise InvalidFault(f"there is no link between {victim} and {values['to'] or 'the other routers'}")
 
 
+_KINDS: Final = (
+    *("lost-response", "stale-read", "index-lag", "short-page", "unprocessed", "reorder"),
+    *("conflict", "throttle", "error", "delay", "duplicate"),
+)
 _REQUEST_PARAMETERS: Final = (
-    Parameter(
-        "kind",
-        str,
-        "One of lost-response, stale-read, index-lag, short-page, unprocessed, reorder, conflict, throttle, error, "
-        "delay and duplicate.",
-        is_required=True,
-    ),
+    Parameter("kind", str, "What happens to the request.", is_required=True, choices=_KINDS),
     Parameter("operation", str, "Select only this operation, such as PutItem."),
     Parameter("table", str, "Select only requests that use this table."),
     Parameter("index", str, "Select only reads of this index."),
@@ -207,6 +213,14 @@ def parameter_name(given: object) -> str:
     return "for" if given == "seconds" else str(given).replace("-", "_")
 
 
+def normalized(given: Arguments) -> dict[str, Any]:
+    """Normalize the names of arguments. Raises InvalidFault."""
+    values = {parameter_name(key): value for key, value in given.items()}
+    if len(values) < len(given):
+        raise InvalidFault(f"two of these keys mean the same: {', '.join(map(str, given))}")
+    return values
+
+
 def find_fault(name: object) -> Fault:
     """Return the fault with this name or alias. Raises InvalidFault."""
     for fault in FAULTS:
@@ -229,10 +243,9 @@ def request_rule(values: Arguments) -> dict[str, Any]:
 
 
 def table_json() -> list[dict[str, Any]]:
-    """Describe the faults that nodes inject, for the console's form."""
+    """Describe the faults for the console's form."""
     return [
         {"name": fault.name, "description": fault.description, "victims": fault.victims}
         | {"parameters": [asdict(parameter) | {"type": parameter.type.__name__} for parameter in fault.parameters]}
         for fault in FAULTS
-        if fault.fields
     ]

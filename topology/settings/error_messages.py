@@ -8,7 +8,7 @@ from typing import Any, get_args
 
 from pydantic_core import ErrorDetails
 
-from runtime.spelling import did_you_mean
+from runtime.spelling import expected_one_of
 
 
 def model_error_reason(model: type, details: ErrorDetails) -> str:
@@ -19,14 +19,14 @@ def model_error_reason(model: type, details: ErrorDetails) -> str:
 
 
 def _unknown_key(model: Any, path: Sequence[str | int]) -> str:
-    """Describe the unknown key at `path` in a pydantic model, with the nearest valid key, or else all of them."""
+    """Describe the unknown key at `path` in a pydantic model, with the nearest valid key and all others."""
     for part in path[:-1]:
         field = getattr(model, "model_fields", {}).get(part)
         model = field.annotation if field else model
         # The section may be optional, or the element of a list or mapping.
         model = next((inner for inner in get_args(model) if hasattr(inner, "model_fields")), model)
     keys = [field.alias or name for name, field in getattr(model, "model_fields", {}).items()]
-    return "unknown key" + (did_you_mean(str(path[-1]), keys) or f"; expected one of: {', '.join(keys)}")
+    return "unknown key" + expected_one_of(str(path[-1]), keys)
 
 
 def reason_of(details: ErrorDetails) -> str:

@@ -173,6 +173,18 @@ class Cluster:
         """A boto3 DynamoDB resource for a region."""
         return self._get_client("resource", "dynamodb", region)
 
+    # --- Any fault
+
+    def fault(self, name: str, /, **parameters: object) -> Fault:
+        """Inject a fault of docs/reference/faults.md, as in `fault("delay", victim="n1", to="n2", ms=200)`.
+
+        It lasts until it is healed, or for `seconds`. The result for "request" is a RequestFault.
+        """
+        __tracebackhide__ = True
+        if str(name).casefold() == "request":
+            return self._request_fault(self._call("fault", fault=name, **parameters))
+        return self._inject("fault", fault=name, **parameters)
+
     # --- Single requests
 
     @property
@@ -198,9 +210,10 @@ class Cluster:
         """
         __tracebackhide__ = True
         rule = {"operation": operation, "table": table, "index": index, "skip": skip, "count": count, **options}
-        response = self._call(
-            "request_fault", kind=kind, **{name: one for name, one in rule.items() if one is not None}
-        )
+        given = {name: value for name, value in rule.items() if value is not None}
+        return self._request_fault(self._call("request_fault", kind=kind, **given))
+
+    def _request_fault(self, response: Any) -> RequestFault:
         fault, self._has_injected = response["fault"], True
         heal = partial(self._call, "heal", fault=fault)
         return RequestFault(response["target"], heal, lambda: int(self._call("injections", fault=fault)["count"]))

@@ -24,6 +24,11 @@ test("throttling and delays are in force until they are healed", async () => {
   const throttle = await cluster.throttle({ table: "orders", left: 0, frozen: true });
   await expect(once.getItem(seeded)).rejects.toThrow(/throughput/i);
   await throttle[Symbol.asyncDispose]();
+  const slow = await cluster.fault("delay", { victim: "n1", to: "n2", ms: 1, jitterMs: 1 });
+  const refusal = await cluster.fault("request", { kind: "error", error: "AccessDeniedException" });
+  await expect(once.getItem(seeded)).rejects.toThrow(/not authorized/);
+  expect([slow.target, await refusal.injections()]).toEqual(["n1", 1]);
+  await slow.heal();
   await Promise.all([cluster.staleReads(), cluster.delayIndexes(5), cluster.delayStreams(5)]);
   await once.deleteItem(seeded);
   expect((await once.getItem(seeded)).Item).toBeDefined();

@@ -1,0 +1,47 @@
+"""Faults for single requests, which the routers inject (docs/guides/request_faults.md)."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from typing import Self
+
+from pydantic import model_validator
+
+from chaos.faults.base import Arena, FaultState
+from chaos.faults.shared import TTL_MARGIN_S, RuleFault
+from local.clients.request_faults import RequestFaults
+from local.data_dir.folder import ClusterFolder
+from runtime.plurals import counted
+from services.interception.rules import Rule, parse_rule
+
+
+class RequestFault(RuleFault):
+    @model_validator(mode="after")
+    def _is_a_valid_rule(self) -> Self:
+        self.rule()
+        return self
+
+    def rule(self) -> Rule:
+        return parse_rule(dict(self.arguments()))
+
+    @property
+    def needs_local(self) -> bool:
+        """True, because the fault finds the routers' admin ports in the data directory."""
+        return True
+
+    def inject(self, arena: Arena, state: FaultState) -> None:
+        rule = self.rule()
+        state.display_name = f"{rule.kind} for {rule.operation or 'any operation'}"
+        with _routers(arena) as routers:
+            state.saved["rule"] = routers.add({**self.arguments(arena), "seconds": state.for_s + TTL_MARGIN_S})
+
+    def heal(self, arena: Arena, state: FaultState) -> None:
+        if "rule" in state.saved:
+            with _routers(arena) as routers:
+                routers.remove(state.saved["rule"])
+                state.detail = f"injected into {counted(routers.injections(state.saved['rule']), 'request')}"
+            arena.note(f"{state.subject} was {state.detail}")
+
+
+def _routers(arena: Arena) -> closing[RequestFaults]:
+    return closing(RequestFaults(ClusterFolder(arena.target.fault_token_path().parent)))

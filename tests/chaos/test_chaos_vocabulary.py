@@ -1,0 +1,146 @@
+"""A fault has the same name, parameters and effect in every interface."""
+
+from __future__ import annotations
+
+import json
+import random
+import re
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from chaos import scenario, victims
+from chaos.faults.base import FaultState
+from chaos.targets.roster import Member
+from node.faults.plan import FaultPlan, LinkEnd, check_rule
+from replication.transport.shaping import Direction
+from services.interception.facts import KINDS
+from services.interception.rules import Rule
+from topology.base.faults import FAULTS, Fault, InvalidFault, find_fault, request_rule
+from wire.fault_rules import RulesByNode
+
+pytestmark = pytest.mark.unit
+
+NODES, ROUTERS = {"n1": "az-a", "n2": "az-b", "n3": "az-c"}, {"r1": "az-a"}
+MEMBERS = [Member(name, az, name in ROUTERS) for name, az in (NODES | ROUTERS).items()]
+
+
+def load(fault: dict[str, Any], workload: str = "probes") -> scenario.Scenario:
+    document = {"name": "a", "about": "One fault.", "seconds": 1, "workload": {workload: {}}}
+    return scenario.load(json.dumps(document | {"faults": [{"at": 0, "for": 1, **fault}]}), "a.yaml")
+
+
+def in_scenario(fault: str, **given: Any) -> tuple[RulesByNode, FaultState]:
+    view, rules, state, rng = victims.ClusterView(MEMBERS, {}), {}, FaultState(), random.Random(0)
+    arena: Any = SimpleNamespace(
+        rng=rng,
+        target=SimpleNamespace(members=MEMBERS, is_running=lambda _: True),
+        view=lambda: view,
+        pick=lambda text: victims.choose(text, view, rng),
+        set_rules=rules.__setitem__,
+        expect_exit=lambda *_, **__: None,
+        wait=lambda *_: (),
+    )
+    state.id = "test"
+    list(load({"fault": fault, **given}).faults[0].inject(arena, state) or ())
+    return rules, state
+
+
+def from_table(fault: str, **given: Any) -> RulesByNode:
+    return find_fault(fault).rules(find_fault(fault).checked(given), NODES, ROUTERS, "test")
+
+
+def latency_ms(rules: RulesByNode, sender: str, receiver: str) -> float:
+    total_s = 0.0
+    for node, other, direction in ((sender, receiver, Direction.OUT), (receiver, sender, Direction.IN)):
+        plan = FaultPlan()
+        plan.set(rules.get(node, ()), keep=False, now=0)
+        total_s += plan.link_effects(LinkEnd(other in ROUTERS, other, direction)).latency_s
+    return total_s * 1000
+
+
+@pytest.mark.parametrize("row", [row for row in FAULTS if row.victims in ("links", "nodes")], ids=lambda row: row.name)
+def test_scenario_and_table_build_the_same_valid_rules_under_every_spelling(row: Fault) -> None:
+    given = {key.name.replace("_", "-"): key.maximum for key in row.parameters if key.maximum and key.name != "for"}
+    given |= {"victim": "az-a"} | ({"to": "n2"} if row.name == "cut" else {})
+    found = []
+    for name in (row.name, row.name.replace("-", "_"), *row.aliases):
+        for rules in (from_table(name, **given), in_scenario(name, **given)[0]):
+            for rule in (rule for own in rules.values() for rule in own):
+                check_rule(rule)
+                rule.ClearField("ttl_ms")
+            found.append(rules)
+    assert found[0]
+    assert found == [found[0]] * len(found)
+
+
+@pytest.mark.parametrize(("victim", "to"), [("n1", "n2"), ("n1", "r1"), ("r1", "n1")])
+@pytest.mark.parametrize(("direction", "expected"), [("both", (250, 250)), ("out", (250, 0)), ("in", (0, 250))])
+def test_delay_applies_once_in_each_direction(victim: str, to: str, direction: str, expected: tuple[int, int]) -> None:
+    rules = from_table("delay", victim=victim, to=to, ms=250, direction=direction)
+    assert (latency_ms(rules, victim, to), latency_ms(rules, to, victim)) == expected
+
+
+def test_released_slow_link_still_delays_at_both_nodes() -> None:
+    rules, _ = in_scenario("slow_link", victim="n1", latency_ms=250)
+    assert (latency_ms(rules, "n1", "n2"), latency_ms(rules, "n1", "r1")) == (500, 250)
+
+
+def test_report_describes_victims_and_effects_in_words() -> None:
+    _, state = in_scenario("delay", victim="n2", to="n3", direction="in", ms=200)
+    assert (state.subject, state.detail) == ("traffic from n3 to n2", "200 ms of added latency")
+    _, state = in_scenario("isolate", victim="az-a")
+    assert (state.subject, state.detail) == ("traffic between az-a (n1, r1) and the rest of the cluster", "")
+
+
+@pytest.mark.parametrize(
+    ("given", "message"),
+    [
+        ({"fault": "dely"}, 'did you mean "delay". Expected one of: kill, pause'),
+        ({"fault": "delay", "ms": 5, "jiter_ms": 5}, "Expected one of: .*ms, jitter_ms"),
+        ({"fault": "delay", "ms": 5, "jitter_ms": 5, "jitter-ms": 6}, "mean the same"),
+        ({"fault": "delay", "ms": 40_000}, "from 0 to 30000, not 40000"),
+        ({"fault": "delay", "ms": True}, "must be a"),
+        ({"fault": "cut"}, "to.*required"),
+        ({"fault": "clock"}, "no effect; set offset_ms or drift_ppm"),
+    ],
+)
+def test_mistake_is_explained_by_the_table_a_scenario_and_a_mix(given: dict[str, Any], message: str) -> None:
+    given = given | {"victim": "n1"}
+    with pytest.raises(InvalidFault, match=message):
+        from_table(**given)
+    for fault in (given, {"fault": "mix", "of": [given]}):
+        with pytest.raises(scenario.ScenarioError, match=message):
+            load(fault)
+
+
+@pytest.mark.parametrize(
+    ("given", "message"),
+    [
+        ({"kind": "reorder", "operation": "PutItem"}, "does not apply to PutItem"),
+        ({"kind": "short-page"}, "reads only one page"),
+        ({"kind": "error", "error": "ResourceNotFoundException"}, "a table was deleted"),
+    ],
+)
+def test_scenario_refuses_a_request_fault_that_cannot_work(given: dict[str, Any], message: str) -> None:
+    with pytest.raises(scenario.ScenarioError, match=message):
+        load({"fault": "request", **given}, workload="tables")
+
+
+def test_request_parameters_agree_with_the_routers() -> None:
+    row = find_fault("request")
+    assert set(row.parameters[0].choices) == set(KINDS)
+    defaults = Rule(kind="error").model_dump(exclude={"shapes", "lasting"})
+    assert request_rule(row.checked({"kind": "error", "count": 1})) == defaults
+
+
+def test_typescript_declares_every_fault_and_its_own_parameters() -> None:
+    types = (Path(__file__).parents[2] / "plugins/npm/index.d.ts").read_text(encoding="utf-8")
+    declared = dict(re.findall(r'^  "([a-z-]+)": (.*);$', types, re.MULTILINE))
+    assert list(declared) == [row.name for row in FAULTS]
+    for row in FAULTS:
+        for key in row.parameters:
+            if key.name in row.fields.values():
+                assert f" {key.name.replace('_', '')}{':' if key.is_required else '?:'}" in declared[row.name].lower()
