@@ -14,6 +14,7 @@ from cli.regions.lifecycle import end_region, process_in, start_region
 from cli.tail import follow_file, tail_file
 from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE
+from local.base.processes import ProcessTable, send
 from local.base.signals import StopRequests
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from local.security.root_key import require_root_key
@@ -30,6 +31,8 @@ RebuildOption = Annotated[
 
 def start(name: NameArgument, data: DataOption = DEFAULT_FOLDER, rebuild: RebuildOption = False) -> None:
     """Start a stopped process, or a region created by `up --regions`, and wait until it responds.
+
+    A process that is paused is resumed.
 
     Example: trizone start n1
     """
@@ -48,6 +51,8 @@ def start(name: NameArgument, data: DataOption = DEFAULT_FOLDER, rebuild: Rebuil
             _set_data_aside(cluster, folder, settings, name)
             options = ("--rebuild",)
         if not cluster.start_one(name, *options):
+            for record in ProcessTable(folder.run_path).live([name]):
+                send(record, signal.SIGCONT)
             say(f"{title} is already running")
         elif rebuild:
             say(f"{title} is being rebuilt from its peers; `{TRIZONE} status{folder.option}` shows the progress")

@@ -198,12 +198,13 @@ def _show_cluster(cluster: Supervisor, folder: ClusterFolder) -> None:
         say(f"DAX       {settings.dax_endpoint_of(settings.dax.nodes[0])}")
     for line in link_lines(settings):
         say(line)
-    monitor = console_link(folder, is_terminal=sys.stdout.isatty())
+    console = console_link(folder, is_terminal=sys.stdout.isatty())
     if is_secured(settings):
         show_access(folder, settings)
-        monitor = f"{TRIZONE} console{folder.option}"
+        console = f"{TRIZONE} console{folder.option} prints a link that signs you in"
+    say(f"console   {console}")
     say(f"try       {first_command(settings, installed_client())}")
-    say(f"monitor   {monitor} or {TRIZONE} status{folder.option}")
+    say(f"monitor   {TRIZONE} status{folder.option}")
 
 
 def _show_regions(root: ClusterFolder) -> None:

@@ -399,6 +399,8 @@ class Supervisor:
         """Stop routers and cache nodes, then nodes; returns how many processes were running."""
         live = [record for record in self._live() if record.name not in but]
         self._stop_in_order(live)
+        # A router's console may have restarted a node in the meantime.
+        self._stop_in_order([record for record in self._live() if record.name not in but])
         return len(live)
 
     def stop_one(self, name: str, number: signal.Signals = signal.SIGTERM) -> bool:

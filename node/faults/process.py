@@ -29,6 +29,7 @@ if os.getppid() == node:
     if os.getppid() == node:
         os.kill(node, signal.SIGCONT)
 """
+_helpers: set[subprocess.Popen[bytes]] = set()
 
 
 class FileSizeLimit:
@@ -54,11 +55,17 @@ def kill_process() -> None:
 def pause_process(seconds: float) -> None:
     """Suspend the whole process for `seconds`. Returns immediately; the pause begins once the helper process runs."""
     arguments = [sys.executable, "-I", "-S", "-c", _PAUSE, str(os.getpid()), str(seconds)]
+    # The helper of a pause that was resumed from outside would otherwise end this pause early.
+    for earlier in list(_helpers):
+        _helpers.discard(earlier)
+        earlier.kill()
 
     def pause() -> None:
         # Use a new session, so that Ctrl-C in the terminal cannot kill the helper while the node is suspended.
-        ended = subprocess.run(arguments, start_new_session=True, stdin=subprocess.DEVNULL, check=False)
-        if ended.returncode:
-            log.error("pause_failed", status=ended.returncode)
+        helper = subprocess.Popen(arguments, start_new_session=True, stdin=subprocess.DEVNULL)
+        _helpers.add(helper)
+        if helper.wait() and helper in _helpers:
+            log.error("pause_failed", status=helper.returncode)
+        _helpers.discard(helper)
 
     threading.Thread(target=pause, name="pause", daemon=True).start()

@@ -30,6 +30,7 @@ from server.admin.splits import SplitBridge
 from server.admin.throttling import ThrottlingBridge
 from server.admin.watcher import TooManyViewers
 from server.admin.write_hold import WriteHoldBridge
+from topology.base.faults import table_json
 
 PAGE = Path(__file__).parent / "page"
 TOKEN_MARK = b"{{token}}"
@@ -90,6 +91,8 @@ class Console(Protocol):
 
     def transactions(self) -> bytes: ...
 
+    def raft(self, request: dict[str, Any]) -> bytes: ...
+
     def triggers(self) -> bytes: ...
 
     def archive(self) -> bytes:
@@ -128,6 +131,8 @@ class Console(Protocol):
         """Run the DynamoDB operation `name`."""
         ...
 
+    def set_load(self, visitor: Visitor, request: dict[str, Any]) -> bytes: ...
+
     def inject_fault(self, request: dict[str, Any], token: str, ends: tuple[SocketAddress, SocketAddress]) -> Reply:
         """Inject the fault in `request`. `ends` holds the peer's socket address and the local one."""
         ...
@@ -140,6 +145,7 @@ class Application:
         self._metrics_without_tables = metrics_without_tables
         # The files are read once, so that an upgrade on disk cannot mix a page with scripts of another version.
         self._files = {f"/{path.name}": path.read_bytes() for path in PAGE.iterdir() if path.suffix in _TYPES}
+        self._files["/fault_table.js"] = b"export const FAULTS = %b;" % orjson.dumps(table_json())
         index = self._files.pop("/index.html")
         index = index.replace(REGION_MARK, console.own_region.encode())
         index = index.replace(SIGN_IN_MARK, b"required" if console.sign_in.is_required else b"")
@@ -217,6 +223,8 @@ class Application:
             "/api/key-hash": lambda: console.splits.key_hash(_object(body), region or console.own_region),
             "/api/keys": lambda: console.keys.report(caller, _object(body), region),
             "/api/links": lambda: console.link(body),
+            routes.LOAD: lambda: console.set_load(visitor, _object(body)),
+            "/api/raft": lambda: console.raft(_object(body)),
             "/api/regions": console.regions,
             "/api/request-faults": lambda: console.request_faults.command(_object(body)),
             "/api/requests": lambda: console.requests.read(caller, _object(body)),

@@ -27,6 +27,7 @@ class CallResult:
     status: int
     body: bytes
     served_by: str
+    error_code: str
 
 
 class ConsoleCall:
@@ -66,12 +67,16 @@ class ConsoleCall:
         self._complete(200, body)
 
     def fail(self, error: DynamoError) -> None:
-        self._complete(error_status(error), error_body(error))
+        self._complete(error_status(error), error_body(error), error.code)
 
-    def _complete(self, status: int, body: bytes) -> None:
+    def _complete(self, status: int, body: bytes, error_code: str = "") -> None:
         # The event loop's response can race with the waiting thread's timeout. The first result wins.
         with suppress(concurrent.futures.InvalidStateError):
-            self._result.set_result(CallResult(status, body, self._responding_node()))
+            self._result.set_result(CallResult(status, body, self._responding_node(), error_code))
+
+    def when_done(self, callback: Callable[[str], None]) -> None:
+        """Call `callback` with the response's error code, which is empty for a success."""
+        self._result.add_done_callback(lambda result: callback(result.result().error_code))
 
     def wait(self, timeout_s: float) -> CallResult:
         """Block until the call completes. Raises TimeoutError."""

@@ -10,6 +10,7 @@ import asyncio
 import math
 import secrets
 from collections.abc import Callable, Generator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
 from http import HTTPStatus
@@ -35,21 +36,24 @@ from server.admin.backups import BackupBridge
 from server.admin.calls import LoopCalls
 from server.admin.dax import DaxBridge
 from server.admin.encryption import EncryptionBridge
-from server.admin.faults import InvalidFault, apply_fault
+from server.admin.faults import apply_fault, require_fault_token
 from server.admin.keys import KeysBridge
+from server.admin.load import Load, prepare_table
 from server.admin.nodes import WRONG_TOKEN
 from server.admin.peers import SocketAddress, is_own_user
 from server.admin.problems import ProblemReader, checks_of
+from server.admin.raft import RaftReports
 from server.admin.regions import RegionBridge
 from server.admin.replies import Refusal, Reply
 from server.admin.request_faults import RequestFaultBridge
 from server.admin.requests import RequestsBridge
 from server.admin.reset import ResetBridge
+from server.admin.restarts import Restarter
 from server.admin.rights import Rights
-from server.admin.routers import RouterCredentials
-from server.admin.routes import backup_needs, schedule_needs
+from server.admin.routers import RouterCredentials, forward_rule_command
+from server.admin.routes import LOAD, backup_needs, schedule_needs
 from server.admin.server import AdminServer
-from server.admin.sign_in import ROUTER_HEADER, SignIn, router_proof
+from server.admin.sign_in import ROUTER_HEADER, SignIn, Visitor, router_proof
 from server.admin.snapshots import ClusterSnapshots, RouterContext
 from server.admin.splits import SplitBridge
 from server.admin.throttling import ThrottlingBridge
@@ -66,9 +70,10 @@ from services.interception.log import RequestLog
 from services.triggers.mappings import Mappings
 from services.triggers.names import Names
 from topology.base.addresses import is_loopback
+from topology.base.faults import InvalidFault, find_fault, request_rule
 from topology.settings.certificates import certificates_of
 from topology.settings.cluster import ClusterSettings
-from topology.status.node_progress import retired_nodes
+from topology.status.node_progress import node_states, retired_nodes
 from wire.tls_roles import ROUTER
 
 log = get_logger()
@@ -117,13 +122,14 @@ class RouterConsole:
         self.cluster_id = identity.cluster_id
         self.own_region = settings.regions.own or DEFAULT_REGION
         # The token is supplied only over loopback and to the router's own user, who alone can read the token file.
-        self._fault_token = identity.fault_token if is_loopback(own.bind_host) else ""
+        self._fault_token, self._supplies_token = identity.fault_token, is_loopback(own.bind_host)
         self._process_id = secrets.token_hex(8)
         self._clock = clock or SystemClock()
         cookie_name = f"trizone-{identity.cluster_id[:8]}-{identity.router_id}"
         self.sign_in = SignIn(gate, cookie_name, self._clock, is_tls=self.certificates is not None)
         self.rights = Rights(core.authorizer.require, lambda: core.copy.tables, self.own_region)
         self._transactions = TransactionReports(identity.cluster_id, self._clock.monotonic, self.certificates)
+        self._raft = RaftReports(identity.cluster_id, self._clock.monotonic, self.certificates)
         wait_s = settings.timeouts.operation_ms / 1000 + settings.timeouts.table_activation_ms / 1000 + CALL_MARGIN_S
         operations = reject_remote_regions(core.operations, settings.regions)
         self._calls = LoopCalls(operations, asyncio.get_running_loop(), responding_node, wait_s)
@@ -139,9 +145,16 @@ class RouterConsole:
         self.throttling = ThrottlingBridge(
             core.cluster, wait_s, self.own_region, lambda: self._context.targets().addresses
         )
-        checks = checks_of(core.cluster, mappings) | {"dax": self.dax.problems}
+        checks = checks_of(core.cluster, mappings) | {
+            "dax": self.dax.problems,
+            "requests": self.request_faults.problems,
+        }
         problems = ProblemReader(checks, asyncio.get_running_loop())
-        snapshots = ClusterSnapshots(self._context, problems, self.cluster_id, self._process_id, self._clock)
+        self._load = Load(request_log or operations, core.counts, self.own_region, self._clock)
+        self._restarter = Restarter(identity.folder)
+        snapshots = ClusterSnapshots(
+            self._context, problems, self._load, self.cluster_id, self._process_id, self._clock
+        )
         self._feed = Feed(snapshots, self._clock)
         self._backups = BackupBridge(core.cluster, wait_s)
         self._encryption = EncryptionBridge(core.cluster, wait_s + ROTATE_MARGIN_S)
@@ -163,6 +176,9 @@ class RouterConsole:
 
     def transactions(self) -> bytes:
         return self._transactions.take(self._context.targets().addresses)
+
+    def raft(self, request: dict[str, Any]) -> bytes:
+        return self._raft.take(request, self._context.layout, self._context.targets().addresses)
 
     def triggers(self) -> bytes:
         return self._triggers()
@@ -209,14 +225,23 @@ class RouterConsole:
         headers = [("X-Trizone-Served-By", result.served_by)] if result.served_by else []
         return Reply(result.body, status=result.status, headers=headers)
 
+    def set_load(self, visitor: Visitor, request: dict[str, Any]) -> bytes:
+        def caller() -> Caller:
+            current = self.sign_in.caller_of(visitor)
+            self.rights.require_route(current, LOAD)
+            return current
+
+        call = partial(self.call, caller(), region="", host="")
+        return self._load.command(request, caller, partial(prepare_table, call))
+
     def inject_fault(self, request: dict[str, Any], token: str, ends: tuple[SocketAddress, SocketAddress]) -> Reply:
         """Inject a fault. The reply maps each node to its error, or to "" if the node accepted the request."""
-        if not token and self._fault_token and is_own_user(*ends):
+        if not token and self._supplies_token and is_own_user(*ends):
             token = self._fault_token
         if not token:
             raise Refusal(HTTPStatus.UNAUTHORIZED, "the cluster's fault token is required")
         try:
-            done = apply_fault(request, self._context.targets(), token, self.certificates)
+            done = self._apply(request, token)
         except InvalidFault as error:
             raise Refusal(HTTPStatus.BAD_REQUEST, str(error)) from error
         if WRONG_TOKEN in done.values():
@@ -228,10 +253,50 @@ class RouterConsole:
         self._feed.refresh_now()
         return Reply(orjson.dumps({"nodes": done}))
 
+    def _apply(self, request: dict[str, Any], token: str) -> dict[str, str]:
+        if "fault" in request and (fault := find_fault(request["fault"])).victims == "requests":
+            arguments = {key: value for key, value in request.items() if key != "fault"}
+            rule = request_rule(fault.checked(arguments))
+            return self._command_routers({"command": "add", "id": secrets.token_hex(4), "rule": rule, "token": token})
+        targets, layout, action = self._context.targets(), self._context.layout, request.get("action")
+        heal = partial(apply_fault, {"action": "heal"}, targets, token, self.certificates)
+        if action == "heal-all" and not self._fault_token:
+            return heal()
+        if action not in ("restart", "heal-all"):
+            return apply_fault(request, targets, token, self.certificates)
+        require_fault_token({"token": token}, self._fault_token)
+        members = targets.nodes.keys() - set(layout.former_nodes)
+        if action == "restart":
+            if (node := str(request.get("target"))) not in members:
+                raise InvalidFault(f"node {node!r} does not exist in this cluster")
+            return {node: self._restart(node)}
+        done = heal()
+        # A drained node was stopped on purpose, unlike one that was down for so long that it counts as lost.
+        members -= {node for node in retired_nodes(layout) if node_states(layout)[node] != "lost"}
+        if silent := [node for node in members if done[node]]:
+            with ThreadPoolExecutor() as pool:
+                errors = dict(zip(silent, pool.map(self._restart, silent), strict=True))
+            # A node that was paused still has its rules.
+            done = {node: why and (errors.get(node) or why) for node, why in heal().items()}
+        return done | self._command_routers({"command": "clear", "token": token})
+
+    def _restart(self, node: str) -> str:
+        return self._context.restart_obstacle(node) or self._restarter.start(node)
+
+    def _command_routers(self, command: dict[str, Any]) -> dict[str, str]:
+        """Change the rules for single requests on all routers. Returns each router's error, or ""."""
+        self.request_faults.command(command)
+        own, credentials = self._context.router_id, self._context.credentials
+        others = [router for router in self._context.settings.routers if router.id != own]
+        return {own: ""} | {router.id: forward_rule_command(router, credentials, command) for router in others}
+
     def close(self) -> None:
         """Stop recording, and end the event streams of all open pages."""
+        self._load.close()
+        self._restarter.close()
         self._feed.close()
         self._transactions.close()
+        self._raft.close()
 
 
 def _checked_region(given: str) -> str:

@@ -17,8 +17,7 @@ from router.routing.partition_map import PartitionMap
 from server.admin import limits
 from server.admin.nodes import WRONG_TOKEN, send_fault_requests
 from server.admin.replies import Refusal
-from topology.base.faults import InvalidFault as InvalidFault
-from topology.base.faults import find_fault
+from topology.base.faults import InvalidFault, find_fault
 from topology.settings.cluster import ClusterSettings
 from wire import faults_pb2 as pb
 from wire.catalog_pb2 import Catalog
@@ -54,24 +53,27 @@ def fault_targets_of(settings: ClusterSettings, routing: PartitionMap | None, la
 
 def rules_for(request: Mapping[str, Any], targets: FaultTargets) -> RulesByNode:
     """Return the rules to send to each node for a fault request. Raises InvalidFault."""
-    given, rule_id = (dict(request), "") if "action" not in request else _from_action(request)
+    given = _from_action(request) if "action" in request else dict(request)
     fault = find_fault(given.pop("fault", None))
-    if fault.victims == "requests":
-        raise InvalidFault("each router has its own faults for requests; use `trizone fault request`")
-    return fault.rules(fault.checked(given), targets.nodes, targets.routers, rule_id or secrets.token_hex(4))
+    values, rule_id = fault.checked(given), secrets.token_hex(4)
+    is_on_all_links = (values.get("to"), values.get("only"), values.get("direction")) == (None, "all", "both")
+    if is_on_all_links and (victim := values["victim"]) not in (*targets.nodes, *targets.routers):
+        # The page recognizes the faults of a whole AZ by these ids.
+        rule_id = {"isolate": f"az-{victim}", "delay": f"slow-{victim}"}.get(fault.name, rule_id)
+    return fault.rules(values, targets.nodes, targets.routers, rule_id)
 
 
-def _from_action(request: Mapping[str, Any]) -> tuple[dict[str, Any], str]:
-    """Translate the older form of a request. Also returns a rule id, so that a repeated AZ fault replaces itself."""
+def _from_action(request: Mapping[str, Any]) -> dict[str, Any]:
+    """Translate the older form of a request."""
     action, target = request["action"], str(request.get("target", ""))
     if action not in ("kill", "pause", "cut", "delay"):
         raise InvalidFault(f"unknown action {action!r}; expected kill, pause, cut, delay or heal, or else `fault`")
-    given = {"fault": "isolate" if action == "cut" else action, "victim": target}
+    given: dict[str, Any] = {"fault": "isolate" if action == "cut" else action, "victim": target}
     if action == "delay":
         given["ms"] = round(_number(request, "ms", limits.DELAY_MS_MAX))
     if action != "kill":
         given["for"] = _number(request, "seconds", limits.PAUSE_S_MAX if action == "pause" else limits.FAULT_S_MAX)
-    return given, {"cut": f"az-{target}", "delay": f"slow-{target}"}.get(action, "")
+    return given
 
 
 def _number(request: Mapping[str, Any], name: str, maximum: float) -> float:

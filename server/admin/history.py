@@ -5,6 +5,7 @@ The history is recorded even while no page is open. It is bounded and kept in me
 
 from __future__ import annotations
 
+import re
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -53,6 +54,8 @@ class Change(NamedTuple):
     text: str
     # Marks a problem's event, whose text may name a table.
     is_problem: bool = False
+    # A partition whose page explains the event.
+    partition: int | None = None
 
 
 class History:
@@ -194,7 +197,7 @@ def _splits(before: Catalog, now: Catalog) -> Iterator[Change]:
             yield Change(GOOD, f"partition {one.id} is being split {CAUSES[REASONS[one.split.reason]]}")
 
 
-def _faults(nodes: Sequence[Json]) -> set[str]:
+def active_faults(nodes: Sequence[Json]) -> set[str]:
     """Describe the injected faults. All the rules that cut off or delay one AZ count as one fault."""
     zone_faults = {
         f"{prefix}-{node['az']}-": f"{node['az']} is {effect}"
@@ -206,6 +209,8 @@ def _faults(nodes: Sequence[Json]) -> set[str]:
         for fault in node["faults"]:
             if text := next((text for prefix, text in zone_faults.items() if fault.startswith(prefix)), ""):
                 found.add(text)
+            elif cut := re.search(r": to and from (?:node|router) (\S+): silence$", fault):
+                found.add(f"the link between {' and '.join(sorted((node['id'], cut[1])))} is cut")
             # A process that pauses or kills itself is reported by its change of state.
             elif ": the process " not in fault:
                 found.add(f"fault on {node['id']}: {fault.partition(': ')[2] or fault}")
@@ -213,7 +218,7 @@ def _faults(nodes: Sequence[Json]) -> set[str]:
 
 
 def _fault_changes(before: Observation, now: Observation) -> Iterator[Change]:
-    old, new = _faults(before.nodes), _faults(now.nodes)
+    old, new = active_faults(before.nodes), active_faults(now.nodes)
     yield from (Change(BAD, text) for text in sorted(new - old))
     if old and not new and any(node["state"] == UP for node in now.nodes):
         yield Change(GOOD, "all injected faults have ended")
@@ -230,8 +235,8 @@ def _leader_changes(before: Observation, now: Observation) -> Iterator[Change]:
             moves.setdefault((old, new), {})[partition["id"]] = partition["term"]
     for (old, new), terms in moves.items():
         if not new:
-            yield Change(BAD, f"no leader for {describe_partitions(terms)}")
+            yield Change(BAD, f"no leader for {describe_partitions(terms)}", partition=max(terms))
             continue
         previous = f" from {old}" if old else ""
         term = f" (term {max(terms.values())})" if len(set(terms.values())) == 1 else ""
-        yield Change(LEADER, f"{new} took over {describe_partitions(terms)}{previous}{term}")
+        yield Change(LEADER, f"{new} took over {describe_partitions(terms)}{previous}{term}", partition=max(terms))

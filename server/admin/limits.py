@@ -68,6 +68,15 @@ PROBLEM_CHECK_S_MAX = 10.0
 # The length of a problem's detail in the header and in events. The problem's own view shows the full text.
 PROBLEM_CHARACTERS_MAX = 100
 
+# --- the load -------------------------------------------------------------------------------------------------------
+LOAD_PER_S_MAX = 1000
+LOAD_KEYS = 1000
+LOAD_S = 600.0
+LOAD_TICK_S = 0.02
+# A request is skipped if it is overdue by more than this, or if this many requests are in flight.
+LOAD_CATCH_UP_S = 0.2
+LOAD_IN_FLIGHT_MAX = 4000
+
 # --- faults -------------------------------------------------------------------------------------------------------
 FAULT_CALL_S = 2.0
 FAULT_S_MAX = 600.0

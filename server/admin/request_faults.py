@@ -15,6 +15,7 @@ from services.interception.injector import Injector
 from services.interception.parts import as_object
 from services.interception.rules import Rule, parse_rule
 from services.jobs.cluster import Cluster
+from topology.status.problems import Problem
 
 _COMMANDS: Final = ("add", "remove", "clear", "list")
 _ID_CHARACTERS_MAX: Final = 64
@@ -26,6 +27,10 @@ class RequestFaultBridge(LoopBridge):
         super().__init__(cluster, wait_s)
         self._injector = injector
         self._fault_token = fault_token
+
+    async def problems(self) -> list[Problem]:
+        rules = self._injector.describe() if self._injector else []
+        return [Problem("rule", f"fault for requests: {rule['text']}") for rule in rules]
 
     def command(self, request: Json) -> bytes:
         """Run the request's `command`. Return all rules, and how many faults the rule `id` injected. Raises Refusal."""

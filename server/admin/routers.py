@@ -1,4 +1,4 @@
-"""Polls the other routers for their request counters, and all routers for whether they accept writes.
+"""Polls routers for their request counters and for whether they accept writes, and forwards fault rules to them.
 
 Invariant: a slow or unreachable router delays a read by at most limits.SNAPSHOT_WAIT_S. A late response is read at a
 later snapshot.
@@ -10,9 +10,11 @@ import ssl
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from dataclasses import dataclass
+from typing import Any
 
 import orjson
 
+from runtime.json_type import Json
 from server.admin import limits
 from server.admin.routes import COUNTERS
 from server.admin.traffic import Counters, checked_counters
@@ -35,15 +37,30 @@ class RouterCredentials:
         return self.certificates.client_context("http/1.1") if self.certificates else None
 
 
-def _fetch_counters(router: RouterSettings, credentials: RouterCredentials) -> Counters:
-    """Fetch another router's request counters. Raises OSError or ValueError."""
-    tls = credentials.tls()
+def _call(router: RouterSettings, credentials: RouterCredentials, path: str, request: Json | None = None) -> Any:
+    """GET a route of a router's admin port, or POST `request` to it. Raises OSError or ValueError."""
+    tls, headers = credentials.tls(), dict(credentials.headers())
+    if request:
+        headers["X-Trizone-Console"] = _call(router, credentials, "/api/token")["token"]
     url = http_url(router.http_host, router.metrics_port, "https" if tls else "http")
     client = HttpClient(url, limits.RESPONSE_S_MAX, bytes_max=limits.COUNTERS_BYTES_MAX, tls=tls, role=ROUTER)
-    response = client.request("GET", COUNTERS, headers=credentials.headers())
+    response = client.request("POST" if request else "GET", path, orjson.dumps(request) if request else None, headers)
     if response.status != 200:
         raise ValueError(f"HTTP {response.status}")
-    return checked_counters(orjson.loads(response.body))
+    return orjson.loads(response.body)
+
+
+def _fetch_counters(router: RouterSettings, credentials: RouterCredentials) -> Counters:
+    return checked_counters(_call(router, credentials, COUNTERS))
+
+
+def forward_rule_command(router: RouterSettings, credentials: RouterCredentials, command: Json) -> str:
+    """Change another router's rules for single requests. Returns the error, or "" for success."""
+    try:
+        _call(router, credentials, "/api/request-faults", command)
+    except (OSError, ValueError) as error:
+        return f"{error}; if this router is running, use its own console"
+    return ""
 
 
 class CounterReader:

@@ -17,6 +17,7 @@ METRICS: Final = "/metrics"
 STATE: Final = "/api/state"
 COUNTERS: Final = "/api/counters"
 SIGN_IN: Final = "/api/sign-in"
+LOAD: Final = "/api/load"
 RESET: Final = "/api/reset"
 # This prefix is followed by the name of an operation.
 DYNAMODB: Final = "/api/dynamodb/"
@@ -59,6 +60,7 @@ ROUTES: Final[Mapping[str, Route]] = {
     "/api/keys": Route("POST", "trizone:DescribeHotKeys"),
     # The hashes of an encrypted table would confirm a guessed key.
     "/api/key-hash": Route("POST", "trizone:SplitPartition", reads=(("dynamodb:Scan", ""),)),
+    "/api/raft": Route("POST", "trizone:DescribeCluster"),
     "/api/regions": Route("POST", "trizone:DescribeRegions", reads=_DESCRIBE),
     "/api/request-faults": Route("POST", "trizone:InjectFault"),
     # The handler checks the permissions on the tables of each entry.
@@ -81,6 +83,8 @@ ROUTES: Final[Mapping[str, Route]] = {
     "/api/faults": Route("POST", "trizone:InjectFault"),
     "/api/hold-write": Route("POST", "trizone:InjectFault"),
     "/api/links": Route("POST", "trizone:UpdateRegionLink"),
+    # Each request of the load is authorized like any other.
+    LOAD: Route("POST", "trizone:RunLoad"),
     # A reset overrides deletion protection, so it requires UpdateTable, which could disable that protection.
     RESET: Route(
         "POST",

@@ -28,7 +28,8 @@ from server.admin.cluster_view import (
     storage_problems,
 )
 from server.admin.faults import FaultTargets, fault_targets_of
-from server.admin.history import History, Observation
+from server.admin.history import History, Observation, active_faults
+from server.admin.load import Load
 from server.admin.nodes import StateReader
 from server.admin.problems import ProblemReader, utc_text
 from server.admin.routers import CounterReader, HealthReader, RouterCredentials
@@ -71,12 +72,14 @@ class RouterContext:
         """Return the routers and nodes. Nodes come from the newest catalog, or from the settings until there is one."""
         return fault_targets_of(self.settings, self.core.copy.partition_map, self.layout)
 
-    def command(self, *words: str) -> str:
+    def command(self, *words: str, data: Path | None = None) -> str:
         """Return the command line to show to the user for these arguments of `trizone`."""
         if not self._is_started_by_up():
             return shlex.join(["trizone", *words])
         command = Path(sys.executable).with_name("trizone")
-        return shlex.join([str(command) if command.exists() else "trizone", *words, "--data", str(self._folder)])
+        return shlex.join(
+            [str(command) if command.exists() else "trizone", *words, "--data", str(data or self._folder)]
+        )
 
     def _is_started_by_up(self) -> bool:
         return (self._folder / "run" / f"{self.router_id}.pid").exists()
@@ -86,6 +89,24 @@ class RouterContext:
         # A node that joined from elsewhere has no log in this folder.
         is_local = self._is_started_by_up() and (self._folder / "logs" / f"{name}.log").exists()
         return self.command("start", name) if is_local else ""
+
+    @property
+    def _up_directory(self) -> Path | None:
+        """The directory that `trizone up` has locked. Chaos runs and tests supervise their processes without it."""
+        places = [self._folder, *([self._folder.parent] if self._folder.name == self.settings.regions.own else [])]
+        return next((place for place in places if self._is_started_by_up() and (place / "lock").exists()), None)
+
+    def restart_obstacle(self, node: str) -> str:
+        """Return what the user must do if the console cannot restart a node, or "" if it can."""
+        if not self.start_command(node):
+            return f"Start its container or process where it runs, for example with `docker compose start {node}`."
+        return "" if self._up_directory else "The chaos run or test that owns this cluster decides when it restarts."
+
+    def enable_faults_command(self) -> str:
+        """Return the command that restarts this cluster with fault injection, or "" if `up` did not start it."""
+        if (place := self._up_directory) is None:
+            return ""
+        return f"{self.command('down', data=place)} && {self.command('up', '--fault-injection', data=place)}"
 
 
 def _shortened(problem: Problem) -> Problem:
@@ -98,10 +119,17 @@ class ClusterSnapshots:
     """Takes snapshots of the cluster and records its history. Not thread-safe."""
 
     def __init__(
-        self, context: RouterContext, problems: ProblemReader, cluster_id: str, process_id: str, clock: Clock
+        self,
+        context: RouterContext,
+        problems: ProblemReader,
+        load: Load,
+        cluster_id: str,
+        process_id: str,
+        clock: Clock,
     ) -> None:
         self._context = context
         self._problems = problems
+        self._load = load
         self._process_id = process_id
         self._clock = clock
         settings = context.settings
@@ -195,6 +223,10 @@ class ClusterSnapshots:
                     for page, some in problems.items()
                     for first, *more in by_kind(some)
                 ],
+                "fault_injection": settings.fault_injection.enabled or any(node["can_break"] for node in seen.nodes),
+                "enable_faults_command": self._context.enable_faults_command(),
+                "faults": sorted(active_faults(seen.nodes)),
+                "load": self._load.report(),
                 "nodes": seen.nodes,
                 "routers": self._routers(health),
                 "partitions": seen.partitions,
@@ -245,6 +277,7 @@ class ClusterSnapshots:
             )
             if not view["uptime_s"]:
                 view["start_command"] = self._context.start_command(node)
+                view["restart_obstacle"] = self._context.restart_obstacle(node)
             drawn.append(view)
         return drawn
 

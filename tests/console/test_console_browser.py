@@ -14,7 +14,7 @@ import subprocess
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -27,6 +27,8 @@ from dax_clients import dax_client
 from in_process_cli import run_trizone
 from vector_requests import numbers, vector_index
 
+from local.clients.request_faults import RequestFaults
+from local.data_dir.folder import ClusterFolder
 from testbed.harness.clients import client_of, make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.regions import running_regions
@@ -188,20 +190,23 @@ def do_as_asked(cluster: LocalCluster, line: str) -> bool:
             client.delete_table(TableName="Votes")
         case ["please", "rate", "songs"]:
             rate_songs(cluster)
+        case ["please", "expect", number, "rules"]:
+            with closing(RequestFaults(ClusterFolder(cluster.data))) as rules:
+                assert len(rules.describe()) == int(number)
         case _:
             return False
     return True
 
 
 @contextmanager
-def load(cluster: LocalCluster, pause_s: float = 0.2) -> Iterator[None]:
+def load(cluster: LocalCluster) -> Iterator[None]:
     """Somebody writes and reads all the time, as far as faults let him: followers that are cut off fall behind."""
     ended = threading.Event()
     client = cluster.dynamodb(router=-1)
 
     def run() -> None:
         for number in count():
-            if ended.wait(pause_s):
+            if ended.wait(0.2):
                 return
             key = {"artist": {"S": f"artist-{number % 100}"}, "plays": {"N": "1"}}
             with suppress(ClientError, BotoCoreError):
@@ -244,8 +249,7 @@ def test_a_session_at_the_console(
     url = f"http://localhost:{cluster.settings.routers[0].metrics_port}/"
     records = {node.id: cluster.record(node.id) for node in cluster.settings.nodes}
     with (
-        # Only the charts in the screenshots need heavy traffic.
-        load(cluster, pause_s=0.01 if os.environ.get(PICTURES) else 0.2),
+        load(cluster),
         subprocess.Popen(
             ["node", session, browser, url, str(pictures)],
             stdin=subprocess.PIPE,
@@ -264,7 +268,9 @@ def test_a_session_at_the_console(
                 victim = line.split()[1]
                 assert cluster.exit_status(victim, records[victim]) == -signal.SIGKILL
                 assert victim not in cluster.leaders().values()
-                cluster.start_process(victim)
+                # The console restarts nodes only in a directory that `trizone up` has locked.
+                with ClusterFolder(cluster.data).lock():
+                    pass
             elif not do_as_asked(cluster, line):
                 continue
             person.stdin.write("done\n")
@@ -274,7 +280,7 @@ def test_a_session_at_the_console(
     measured("console: " + ", ".join(line.strip() for line in said if line.endswith(" ms\n")))
     found = cluster.dynamodb().scan(TableName="Music", FilterExpression="attribute_exists(note)", ConsistentRead=True)
     assert [item["note"] for item in found["Items"]] == [{"S": "from the console"}]
-    assert cluster.dynamodb().list_tables()["TableNames"] == ["Music"]
+    assert cluster.dynamodb().list_tables()["TableNames"] == ["Music", "trizone-console-load"]
     assert [one["BackupName"] for one in cluster.dynamodb().list_backups()["BackupSummaries"]] == ["before-emptying"]
 
 
@@ -471,3 +477,12 @@ def test_signing_in_and_being_denied(
     make_table(cluster.dynamodb(), "Orders", stream_view="KEYS_ONLY")
     link = run_trizone("console", "--user", "alice", "--data", cluster.data).out.strip()
     play(session, browser, cluster, tmp_path, link)
+
+
+def test_partition_page_shows_an_isolated_leaders_entries_being_replaced(
+    browser: str, npm_packages: Callable[[Path], Path], make_cluster: Callable[..., LocalCluster], tmp_path: Path
+) -> None:
+    session = beside(npm_packages(SOURCE), "partition.mjs")
+    cluster = make_cluster(overrides={"partitions": {"count": 2}, "fault_injection": {"enabled": True}})
+    cluster.wait_preferred()
+    play(session, browser, cluster, tmp_path)

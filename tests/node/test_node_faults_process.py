@@ -75,6 +75,16 @@ def test_the_waker_exits_when_the_paused_process_is_killed() -> None:
         )
 
 
+def test_a_new_pause_ends_the_waker_of_one_that_was_resumed_from_outside() -> None:
+    with actor() as process:
+        tell(process, "pause long")
+        seen = psutil.Process(process.pid)
+        wait_until(lambda: seen.status() == psutil.STATUS_STOPPED, timeout_s=WAIT_S, what="it stopped")
+        seen.resume()
+        tell(process, "pause")
+        wait_until(lambda: not seen.children(), timeout_s=WAIT_S, what="both wakers have ended")
+
+
 def test_a_killed_process_is_gone_at_once() -> None:
     with actor() as process:
         tell(process, "kill")

@@ -62,6 +62,7 @@ export const transactions = () => report("/api/transactions");
 export const triggers = () => report("/api/triggers");
 
 export const hotKeys = (request, region) => report("/api/keys", request, region);
+export const raft = (partition) => report("/api/raft", { partition });
 export const requests = (request) => report("/api/requests", request);
 export const throttling = () => report("/api/throttling");
 export const setThrottling = (request) => report("/api/throttle", request);
@@ -69,6 +70,7 @@ export const splitPartition = (request) => report("/api/split", request);
 export const dax = () => report("/api/dax");
 export const flushDax = () => report("/api/dax-flush");
 export const encryption = () => report("/api/encryption");
+export const setLoad = (perS) => report("/api/load", { per_s: perS });
 export const setLink = (change) => report("/api/links", change);
 
 export const signIn = (code) => report("/api/sign-in", { code });

@@ -1,7 +1,7 @@
 // Four small charts of the samples that the router has recorded, with elections marked in each.
 
 import { byId, h, setText, svg } from "./dom.js";
-import { count, listed, milliseconds } from "./format.js";
+import { clock, count, listed, milliseconds } from "./format.js";
 import { isReplicaBehind } from "./map.js";
 
 const MINUTE_MS = 60_000;
@@ -12,8 +12,8 @@ const CHARTS = [
   { name: "Requests", lines: [["main", (one) => one.perS], ["warn", (one) => one.throttledPerS], ["bad", (one) => one.errorsPerS]],
     now: (one) => `${count(one.perS)}/s`, axis: (top) => `${count(top)}/s`,
     more: (one) => `${count(one.errorsPerS)} errors/s${one.throttledPerS ? `, ${count(one.throttledPerS)} throttled/s` : ""}` },
-  { name: "Latency", lines: [["main", (one) => one.p50], ["faint", (one) => one.p99]],
-    now: (one) => milliseconds(one.p50), more: (one) => (one.p99 === null ? "no requests" : `p99 ${milliseconds(one.p99)}`), axis: milliseconds },
+  { name: "Median latency", lines: [["main", (one) => one.p50], ["faint", (one) => one.p99]],
+    now: (one) => milliseconds(one.p50), more: (one) => (one.p99 === null ? "no requests" : `99th percentile: ${milliseconds(one.p99)}`), axis: milliseconds },
   { name: "Staleness", lines: [["warn", (one) => one.behindMs]],
     now: (one) => (one.behindMs ? milliseconds(one.behindMs) : one.unknown ? "unknown" : "none"),
     more: (one) => [one.behindMs && `${one.behindNode} is furthest behind`, one.unknown].filter(Boolean).join("; ") || "all followers up to date",
@@ -29,8 +29,9 @@ export class Charts {
       const more = h("span", { class: "more" });
       const top = h("span", { class: "axis", "aria-hidden": "true" });
       const drawing = svg("svg", { role: "img", viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none" });
-      root.append(h("div", { class: "tile" }, h("h3", {}, chart.name), now, more, h("div", { class: "plot" }, drawing, top)));
-      return { chart, now, more, top, drawing };
+      const times = h("p", { class: "times" });
+      root.append(h("div", { class: "tile" }, h("h3", {}, chart.name), now, more, h("div", { class: "plot" }, drawing, top), times));
+      return { chart, now, more, top, drawing, times };
     });
   }
 
@@ -49,13 +50,14 @@ export class Charts {
     this.tiles.forEach((tile) => this.draw(tile));
   }
 
-  draw({ chart, now, more, top, drawing }) {
+  draw({ chart, now, more, top, drawing, times }) {
     const latest = this.snapshots.at(-1);
     setText(now, chart.now(latest));
     setText(more, chart.more(latest));
+    times.replaceChildren(...[1, 0.5, 0].map((share) => h("time", {}, clock(latest.atMs - share * this.spanMs))));
     const values = this.snapshots.flatMap((snapshot) => chart.lines.map(([, value]) => value(snapshot) ?? 0));
     const highest = Math.max(...values);
-    setText(top, highest ? chart.axis(highest) : "");
+    setText(top, highest ? `peak ${chart.axis(highest)}` : "");
     const x = (index) => WIDTH * (1 - (latest.atMs - this.snapshots[index].atMs) / this.spanMs);
     const y = (value) => HEIGHT - 2 - ((HEIGHT - 6) * value) / (highest || 1);
     const marks = this.snapshots.flatMap((snapshot, index) =>

@@ -20,13 +20,13 @@ export class Events {
     this.lastNumber = fresh.at(-1)?.number ?? this.lastNumber;
   }
 
-  list({ kind, text }, atMs) {
-    this.root.prepend(h("li", { class: kind }, h("time", {}, when(atMs)), h("span", {}, text)));
+  list({ kind, text, partition = null }, atMs) {
+    this.root.prepend(h("li", { class: kind }, h("time", {}, when(atMs)), h("span", {}, partition === null ? text : h("a", { href: `#partition/${partition}` }, text))));
     while (this.root.children.length > EVENTS_MAX) this.root.lastElementChild.remove();
   }
 
-  add({ kind, text }, atMs = Date.now()) {
-    this.list({ kind, text }, atMs);
+  add({ kind, text, partition }, atMs = Date.now()) {
+    this.list({ kind, text, partition }, atMs);
     this.unannounced.push(text);
     // Announce events in batches, because each announcement interrupts the previous one.
     this.timer ??= setTimeout(() => {

@@ -1,11 +1,16 @@
-// The controls for injecting faults, and the instructions for restarting a killed node.
+// The controls that inject and heal faults. The router generates fault_table.js from topology.base.faults.
 
-import { ApiError, injectFault } from "./api.js";
-import { h } from "./dom.js";
-import { listed } from "./format.js";
+import { injectFault } from "./api.js";
+import { alertOf, button, byId, field, h, options, setText } from "./dom.js";
+import { openDialog } from "./editor.js";
+import { FAULTS } from "./fault_table.js";
 
-const SECONDS = [5, 10, 30, 60];
-const DELAYS_MS = [20, 100, 500, 2000];
+// The faults that have a button on the map, with their arguments.
+const SHORTCUTS = {
+  node: { kill: {}, pause: {}, isolate: { only: "nodes" }, "slow-disk": { ms: 100 }, cut: {} },
+  zone: { isolate: {}, delay: { ms: 100 } },
+};
+const faultNamed = (name) => FAULTS.find((fault) => fault.name === name);
 const TOKEN_IN_LINK = /[#&]fault-token=([\w.~%/-]*)$/;
 
 // Moves the token from the address bar to this tab's storage, so that it survives a reload and is not copied with the URL.
@@ -17,58 +22,92 @@ function takeTokenFromLink() {
 }
 
 export class FaultControls {
-  constructor(root, events) {
-    this.root = root;
+  constructor(events) {
     this.events = events;
     takeTokenFromLink();
     addEventListener("hashchange", takeTokenFromLink);
-    this.isBuilt = null;
-    this.seconds = select(SECONDS, 10, (value) => `${value} s`);
-    this.delay = select(DELAYS_MS, 100, (value) => `${value} ms`);
+    byId("more-faults").addEventListener("click", () => this.openForm("delay"));
+    byId("heal").addEventListener("click", () => this.press({ action: "heal-all" }));
   }
 
   update(snapshot) {
-    const canBreak = snapshot.nodes.some((node) => node.can_break);
-    if (canBreak && this.isBuilt !== "tools") {
-      this.isBuilt = "tools";
-      this.root.replaceChildren(
-        h("label", {}, "Heal after ", this.seconds),
-        h("label", {}, "Delay by ", this.delay),
-        h("button", { type: "button", onclick: () => this.press("heal") }, "Heal all"));
-    } else if (!canBreak && !this.isBuilt) {
-      this.isBuilt = "hint";
-      this.root.replaceChildren(h("p", { class: "more" }, "To inject faults from the console, start the cluster with ", h("code", {}, "--fault-injection")));
-    }
+    const { fault_injection: isOn, enable_faults_command: command } = (this.snapshot = snapshot);
+    byId("fault-tools").hidden = !isOn;
+    byId("fault-hint").hidden = isOn;
+    setText(byId("fault-hint-how"), command ? "run" : "restart every node and router with this setting in cluster.yaml:");
+    setText(byId("fault-hint-code"), command || "fault_injection: {enabled: true}");
+    const advice = (node) => node.restart_obstacle || (isOn ? "Choose Restart or Heal all." : `Start it with: ${node.start_command}`);
+    const down = snapshot.nodes.filter((node) => node.state === "down" && !node.retired);
+    setText(byId("faults"), [...snapshot.faults, ...down.map((node) => `${node.id} is down. ${advice(node)}`)].join("\n"));
   }
 
-  async press(action, target = "") {
-    const request = { action, target, seconds: Number(this.seconds.value), ms: Number(this.delay.value) };
+  // The buttons of a "node" or a "zone". A fault that needs another argument opens the form.
+  buttons(kind, victim) {
+    return h("div", { class: "buttons", role: "group", "aria-label": `Faults for ${victim}` }, Object.entries(SHORTCUTS[kind]).map(([fault, preset]) => {
+      const { description, parameters } = faultNamed(fault);
+      const request = { fault, victim, ...preset };
+      const label = fault[0].toUpperCase() + fault.slice(1).replace("-", " ");
+      const isComplete = parameters.every((parameter) => !parameter.is_required || parameter.name in request);
+      const title = `${requestText(request)}: ${description}`;
+      return isComplete ? button(label, () => this.press(request), { title }) : button(`${label}…`, () => this.openForm(fault, victim), { title });
+    }));
+  }
+
+  openForm(name, victim) {
+    const fields = h("div", { class: "fault-form" });
+    const showFields = () => {
+      const fault = faultNamed(choice.value);
+      fields.replaceChildren(h("p", {}, fault.description), ...fault.parameters.map((parameter) =>
+        h("div", {}, field(parameter.name, this.control(fault, parameter, victim)), h("p", { class: "more" }, parameter.description))));
+    };
+    const choice = select(FAULTS.map((fault) => fault.name), name, { onchange: showFields });
+    const inject = () => guard(() => {
+      const given = [...fields.querySelectorAll("[name]")].filter((input) => input.value || input.validity.badInput);
+      const valueOf = (input) => (input.type === "checkbox" ? input.checked : input.type === "number" && input.value ? input.valueAsNumber : input.value);
+      return this.send({ fault: choice.value, ...Object.fromEntries(given.map((input) => [input.name, valueOf(input)])) });
+    });
+    showFields();
+    const guard = openDialog("Inject a fault", [field("Fault", choice), fields], [button("Inject", inject, { class: "primary" })]);
+  }
+
+  control(fault, { name, type, choices, default: value, is_required: isRequired }, victim = this.snapshot.nodes[0].id) {
+    const processes = [...this.snapshot.nodes, ...(fault.victims === "links" ? this.snapshot.routers : [])];
+    const names = [...processes.map(({ id }) => id), ...new Set(this.snapshot.nodes.map(({ az }) => az))];
+    if (name === "victim") return select(names, victim, { name });
+    if (name === "to") return isRequired ? select(names, names.find((other) => other !== victim), { name }) : select(["", ...names], "", { name });
+    if (choices.length) return select(choices, value, { name });
+    return h("input", { name, type: { bool: "checkbox", str: "text" }[type] ?? "number", value: name === "for" ? byId("heal-after").value : value });
+  }
+
+  press(request, events = this.events) {
+    return this.send(request, events).catch((error) => events.add({ kind: "bad", text: error.message }));
+  }
+
+  async send(request, events = this.events) {
+    const isTimed = faultNamed(request.fault)?.parameters.some(({ name }) => name === "for");
     const token = sessionStorage.getItem("fault-token");
+    events.add({ text: `requested: ${requestText(request)}` });
     try {
-      const nodes = await injectFault(request, token);
-      const refused = Object.entries(nodes).filter(([, why]) => why);
-      const isDone = Object.keys(nodes).length > refused.length;
-      // Nodes report link faults and healing themselves. A killed or paused node cannot, so add the event here.
-      if (!isDone || action === "kill" || action === "pause") this.events.add({ kind: "bad", text: requestText(request, isDone) });
-      for (const [node, why] of refused) this.events.add({ kind: "bad", text: `fault request to ${node} failed: ${why}` });
+      const errors = await injectFault(isTimed ? { for: Number(byId("heal-after").value), ...request } : request, token);
+      for (const [name, why] of Object.entries(errors)) if (why) events.add({ kind: "bad", text: `${requestText(request)} failed on ${name}: ${why}` });
     } catch (error) {
-      if (error instanceof ApiError && error.status === 401) this.askToken(request, token && error.message);
-      else this.events.add({ kind: "bad", text: error.message });
+      if (error.status !== 401) throw new Error(error.message);
+      this.askToken(request, events, token && error.message);
     }
   }
 
   // Prompts for the token, which the router supplies only for its own user on its own machine, and only on Linux.
-  askToken({ action, target }, wrong) {
+  askToken(request, events, wrong) {
     const input = h("input", { type: "password", name: "token", required: true, autocomplete: "off" });
     const dialog = h("dialog", { "aria-labelledby": "token-title", onclose: () => dialog.remove() },
       h("form", { method: "dialog", onsubmit: () => {
         sessionStorage.setItem("fault-token", input.value.trim());
-        this.press(action, target);
+        this.press(request, events);
       } },
         h("h2", { id: "token-title" }, "Fault token"),
         h("p", {}, "The router cannot verify that you are the user who started it, so fault injection requires the cluster's fault token. Enter the contents of the file ", h("code", {}, "fault-token"),
           " in the data directory, or the value of ", h("code", {}, "TRIZONE_FAULT_TOKEN"), "."),
-        wrong && h("p", { class: "error", role: "alert" }, `Authentication failed: ${wrong}.`),
+        wrong && alertOf(`Authentication failed: ${wrong}.`),
         h("label", { class: "field" }, "Token", input),
         h("div", { class: "dialog-end" },
           h("button", { type: "button", onclick: () => dialog.close() }, "Cancel"),
@@ -78,48 +117,11 @@ export class FaultControls {
   }
 }
 
-function requestText({ action, target, seconds, ms }, isDone) {
-  const what = {
-    kill: `kill ${target}`,
-    pause: `pause ${target} for ${seconds} s`,
-    cut: `cut off ${target} for ${seconds} s`,
-    delay: `delay ${target} by ${ms} ms for ${seconds} s`,
-    heal: "heal all faults",
-  }[action];
-  return isDone ? `requested: ${what}` : `failed to ${what}: no node accepted the request`;
+// Describes a request in the words of `trizone fault`.
+function requestText({ action, target, fault, victim, to, kind, ...values }) {
+  const given = (faultNamed(fault)?.parameters ?? []).filter(({ name, default: usual }) => name in values && values[name] !== usual);
+  const flags = given.map(({ name }) => `--${name.replaceAll("_", "-")} ${values[name]}`);
+  return [action?.replace("-", " "), target, fault, victim, to, kind, ...flags].filter(Boolean).join(" ");
 }
 
-function select(values, chosen, text) {
-  return h("select", {}, values.map((value) => h("option", { value, selected: value === chosen }, text(value))));
-}
-
-// Shows below the map how to restart each node that is down.
-export class Restarts {
-  constructor(root) {
-    this.list = h("div", { class: "restarts", role: "status" });
-    this.shown = "";
-    root.after(this.list);
-  }
-
-  update(snapshot) {
-    const down = snapshot.nodes.filter((node) => node.state === "down" && !node.retired);
-    const shown = JSON.stringify(down.map((node) => [node.id, node.start_command]));
-    if (shown === this.shown) return;
-    this.shown = shown;
-    const commands = down.filter((node) => node.start_command);
-    const others = down.filter((node) => !node.start_command).map((node) => node.id);
-    this.list.replaceChildren(
-      ...commands.map((node) => h("p", {}, `${node.id} does not restart automatically. Start it with: `, h("code", {}, node.start_command), copyButton(node))),
-      ...(others.length ? [h("p", {}, `Nodes do not restart automatically. Start the container or process for ${listed(others)}.`)] : []));
-  }
-}
-
-function copyButton(node) {
-  // Browsers provide the clipboard only in secure contexts.
-  if (!navigator.clipboard) return null;
-  const button = h("button", { type: "button", class: "quiet", "aria-label": `Copy the command that starts ${node.id}`, onclick: async () => {
-    await navigator.clipboard.writeText(node.start_command);
-    button.textContent = "Copied";
-  } }, "Copy");
-  return button;
-}
+const select = (values, value, properties) => Object.assign(h("select", properties, options(values)), { value });

@@ -1,8 +1,8 @@
 // Draws the AZs, nodes, partitions and leaders, and animates changes of leader.
 // Invariant: elements are kept while the cluster has the same shape, so that focus and animations are preserved.
 
-import { h, setText, svg } from "./dom.js";
-import { count, duration, listed, milliseconds, partitionName, when } from "./format.js";
+import { button, h, setText, svg } from "./dom.js";
+import { duration, listed, milliseconds, partitionName, plural, when } from "./format.js";
 
 const ROW_PX = 30;
 const ROW_PX_DENSE = 22;
@@ -17,18 +17,16 @@ function routerTexts(all, az) {
 }
 
 export class ClusterMap {
-  // `press(action, target)` is called by fault buttons.
-  constructor(root, press) {
+  constructor(root, faults) {
     this.root = root;
-    this.press = press;
+    this.faults = faults;
     this.shape = "";
     new ResizeObserver(() => this.snapshot && this.layOut()).observe(root);
   }
 
   update(snapshot) {
     this.snapshot = snapshot;
-    const canBreak = snapshot.nodes.some((node) => node.can_break);
-    this.canBreak ||= canBreak;
+    this.canBreak ||= snapshot.fault_injection;
     const shape = JSON.stringify([snapshot.nodes.map((node) => [node.id, node.az]), snapshot.partitions.map((one) => one.id), this.canBreak]);
     if (shape !== this.shape) this.build(shape);
     for (const node of snapshot.nodes) this.updateNode(node);
@@ -50,7 +48,7 @@ export class ClusterMap {
     this.replicas = new Map();
     this.bands = new Map([...this.zones.keys()].map((az) => [az, svg("rect", { class: "band", rx: 6, y: -8 })]));
     this.rows = new Map(partitions.map((one) => [one.id, this.buildRow(one)]));
-    this.drawing = svg("svg", { role: "img" }, [...this.bands.values()], [...this.rows.values()].map((row) => row.group));
+    this.drawing = svg("svg", { role: "group" }, [...this.bands.values()], [...this.rows.values()].map((row) => row.group));
     const grid = h("div", { class: "zones" }, h("span"), [...this.zones.values()].map((zone) => zone.card));
     grid.style.setProperty("--nodes", nodes.length);
     this.grid = h("div", { class: "map-inner" }, grid, this.drawing);
@@ -62,20 +60,17 @@ export class ClusterMap {
   buildNode(node) {
     const state = h("span", { class: "state" });
     const more = h("p", { class: "more" });
-    const buttons = this.canBreak && h("div", { class: "buttons", role: "group", "aria-label": `Faults for ${node.id}` },
-      h("button", { type: "button", title: "Kill the process, as with kill -9", onclick: () => this.press("kill", node.id) }, "Kill"),
-      h("button", { type: "button", title: "Suspend the process temporarily. Its connections stay open, but it does not respond.", onclick: () => this.press("pause", node.id) }, "Pause"));
+    const buttons = this.canBreak && this.faults.buttons("node", node.id);
+    const restart = button("Restart", () => this.faults.press({ action: "restart", target: node.id }), { class: "primary", "aria-label": `Restart ${node.id}` });
     const membership = h("span", { class: "membership" });
-    const card = h("div", { class: "node" }, h("h4", {}, node.id), state, membership, buttons, more);
-    return { card, state, membership, more, buttons };
+    const card = h("div", { class: "node" }, h("h4", {}, node.id), state, membership, restart, buttons, more);
+    return { card, state, membership, more, buttons, restart };
   }
 
   buildZone(az, nodes) {
     const state = h("span", { class: "state" });
     const trouble = h("p", { class: "more bad" });
-    const buttons = this.canBreak && h("div", { class: "buttons", role: "group", "aria-label": `Faults for ${az}` },
-      h("button", { type: "button", title: "Drop all traffic between this AZ and the others", onclick: () => this.press("cut", az) }, "Cut"),
-      h("button", { type: "button", title: "Delay all traffic between this AZ and the others", onclick: () => this.press("delay", az) }, "Delay"));
+    const buttons = this.canBreak && this.faults.buttons("zone", az);
     const card = h("section", { class: "zone", "aria-label": az },
       h("div", { class: "zone-head" }, h("h3", {}, az), state, buttons),
       trouble,
@@ -89,16 +84,16 @@ export class ClusterMap {
     const track = svg("line", { class: "track" });
     const leader = svg("circle", { class: "leader moving", r: 8 });
     const cells = svg("g");
-    return { label, track, leader, cells, group: svg("g", { "data-partition": partition.id }, track, cells, leader, label) };
+    return { label, track, leader, cells, group: svg("a", { href: `#partition/${partition.id}`, "aria-label": `Open ${partitionName(partition.id)}`, "data-partition": partition.id }, track, cells, leader, label) };
   }
 
   updateNode(node) {
-    const { card, state, membership, more, buttons } = this.nodes.get(node.id);
+    const { card, state, membership, more, buttons, restart } = this.nodes.get(node.id);
     card.dataset.state = node.state;
     card.dataset.membership = node.membership;
     card.classList.toggle("retired", node.retired);
     setText(membership, node.membership === "active" ? "" : node.membership);
-    setText(state, node.state === "up" ? `leads ${node.leads}` : node.state);
+    setText(state, node.state === "up" ? `leads ${plural(this.snapshot.partitions.filter(({ id, leader }) => id && leader === node.id).length, "partition")}` : node.state);
     const others = this.snapshot.nodes.filter((one) => one.id !== node.id && one.state === "up" && !one.retired).map((one) => one.id);
     const unreachable = others.filter((id) => !node.peers.includes(id));
     const outage = this.snapshot.history.outages[node.id];
@@ -106,7 +101,8 @@ export class ClusterMap {
     if (node.state === "up") text = unreachable.length ? `cannot reach ${listed(unreachable)}` : `up for ${duration(node.uptime_s)}`;
     more.classList.toggle("bad", !node.retired && (node.state !== "up" || unreachable.length > 0));
     setText(more, text);
-    for (const button of buttons ? buttons.children : []) button.disabled = node.state !== "up";
+    restart.hidden = !this.canBreak || node.state !== "down" || Boolean(node.restart_obstacle);
+    for (const control of buttons ? buttons.children : []) control.disabled = node.state !== "up";
   }
 
   updateZone(az, zone) {
@@ -195,7 +191,7 @@ export class ClusterMap {
     cell.circle.classList.toggle("behind", isBehind);
     cell.circle.classList.toggle("arriving", Boolean(move));
     const unusual = !["leader", "follower", "unknown"].includes(replica.role) ? replica.role : "";
-    const lag = isBehind && `${count(replica.lag)} · ${milliseconds(replica.behind_ms)}`;
+    const lag = isBehind && `${milliseconds(replica.behind_ms)} behind`;
     setText(cell.text, move ? `${move.percent} %` : lag || unusual);
   }
 }

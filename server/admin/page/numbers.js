@@ -1,7 +1,7 @@
 // Shows the data of the map and the charts as tables, for exact values and for screen readers.
 
 import { h, table } from "./dom.js";
-import { count, milliseconds } from "./format.js";
+import { count, milliseconds, plural } from "./format.js";
 import { isReplicaBehind } from "./map.js";
 
 const whole = new Intl.NumberFormat("en");
@@ -22,7 +22,7 @@ function replicaCell(replica) {
   if (!replica) return number("");
   if (replica.role === "unknown") return h("td", { class: "number bad" }, "unreachable");
   const role = replica.role === "follower" ? "" : replica.role;
-  const behind = isReplicaBehind(replica) ? `(${count(replica.lag)} behind for ${milliseconds(replica.behind_ms)})` : "";
+  const behind = isReplicaBehind(replica) ? `(${plural(replica.lag, "entry", "entries")} behind for ${milliseconds(replica.behind_ms)})` : "";
   return h("td", { class: "number" },
     h("span", { class: role === "leader" ? "role-leader" : "role" }, role), " ", whole.format(replica.applied),
     behind && h("span", { class: "warn-text" }, ` ${behind}`));
@@ -31,7 +31,7 @@ function replicaCell(replica) {
 export function operationTable(traffic) {
   if (!traffic.operations.length) return h("p", { class: "more" }, "No requests in the last few seconds.");
   const throttled = traffic.throttled_per_s ? ["throttled/s"] : [];
-  const headings = [{ text: "Operation" }, ...["req/s", "errors/s", ...throttled, "p50", "p99"].map((text) => ({ text, number: true }))];
+  const headings = [{ text: "Operation" }, ...["req/s", "errors/s", ...throttled, "median", "p99"].map((text) => ({ text, number: true }))];
   return table(headings, traffic.operations.map((one) => h("tr", {},
     h("th", { scope: "row" }, one.name),
     number(count(one.per_s)),

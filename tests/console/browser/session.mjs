@@ -10,6 +10,9 @@ import { workWithATable } from "./tables.mjs";
 
 const leaderOf = (partition) => page.locator(`[data-partition="${partition}"] .leader`);
 const buttonsOf = (name) => page.getByRole("group", { name: `Faults for ${name}` });
+const RESTART = { timeout: 45_000 };
+const press = (name) => page.getByRole("button", { name, exact: true }).click();
+const activeFaults = page.getByRole("status", { name: "Active faults" });
 const summary = page.locator("#summary");
 const tile = (name) => page.locator(".tile", { has: page.getByRole("heading", { name }) });
 
@@ -27,6 +30,15 @@ async function seeAHealthyCluster() {
   await tile("Staleness").getByText("all followers up to date").waitFor();
   // Also those from before the page was opened: each of the seven groups has elected a leader.
   assert.ok(Number(await tile("Elections").locator("strong").textContent()) >= 7);
+  // Longer than any wait, so that only "Heal all" can end a fault in time.
+  await page.getByLabel("Heal after").selectOption("60");
+  await press("Start load");
+  await page.getByRole("link", { name: "Requests", exact: true }).click();
+  await page.locator("#view-requests").getByText("trizone-console-load").first().waitFor();
+  await page.getByRole("link", { name: "Cluster", exact: true }).click();
+  // The test's own client sends fewer than 20 requests per second.
+  await tile("Requests").locator("strong").getByText(/^([3-9]\d|\d{3})[\d.]*\/s$/).waitFor();
+  assert.equal(await page.locator(".tile time").getByText(/^\d\d:\d\d:\d\d$/).count(), 12);
   // For the screenshot in the README, let the charts fill with most of a minute of traffic.
   if (process.env.TRIZONE_PICTURES) await page.waitForTimeout(40_000);
   await tile("Staleness").getByText("all followers up to date").waitFor();
@@ -40,16 +52,44 @@ async function killALeader() {
   await waitFor("seen down after", { run: (id) => [...document.querySelectorAll(".node")].some((node) => node.dataset.state === "down" && node.querySelector("h4").textContent === id), argument: victim });
   await waitFor("another leader after", { run: (id) => ![id, ""].includes(document.querySelector('[data-partition="1"] .leader').dataset.node), argument: victim });
   await page.waitForFunction((x) => Math.abs(document.querySelector('[data-partition="1"] .leader').getBoundingClientRect().x - x) > 50, before.x);
-  await page.getByText(`${victim} does not restart automatically`).waitFor();
-  await startedAgain(victim);
-  await summary.getByText("3 of 3 nodes up").waitFor();
+  await activeFaults.getByText(`${victim} is down. The chaos run or test that owns this cluster`).waitFor();
+  await ask(`killed ${victim}`);
+  await page.getByRole("button", { name: `Restart ${victim}` }).click();
+  await summary.getByText("3 of 3 nodes up").waitFor(RESTART);
 }
 
-const startedAgain = (victim) => ask(`killed ${victim}`);
+async function inject(values) {
+  const form = page.getByRole("dialog");
+  for (const [name, value] of Object.entries(values)) {
+    const control = name === "fault" ? form.getByRole("combobox").first() : form.locator(`[name="${name}"]`);
+    await ((await control.evaluate((element) => element.tagName)) === "SELECT" ? control.selectOption(value) : control.fill(value));
+  }
+  await shot(`console_form_${values.fault ?? "cut"}`);
+  await form.getByRole("button", { name: "Inject" }).click();
+}
+
+async function cutALinkAndSlowDisks() {
+  await buttonsOf("n1").getByRole("button", { name: "Cut…" }).click();
+  await inject({ to: "n1" });
+  await page.getByRole("dialog").getByText("there is no link between n1 and n1").waitFor();
+  await audit("the form for faults");
+  await inject({ to: "n3" });
+  await page.locator(".node").getByText("cannot reach n3", { exact: true }).waitFor();
+  await activeFaults.getByText("the link between n1 and n3 is cut").waitFor();
+  for (const node of ["n2", "n3"]) await buttonsOf(node).getByRole("button", { name: "Slow disk" }).click();
+  await activeFaults.getByText("n3: every sync takes 100 ms longer").waitFor();
+  await tile("Median latency").getByText(/percentile: (\d{3} ms|[\d.]+ s)/).waitFor();
+  await press("More faults…");
+  await inject({ fault: "request", kind: "throttle", table: "trizone-console-load", probability: "0.5" });
+  await page.getByRole("list", { name: "Problems" }).getByText("fault for requests: throttle").waitFor();
+  await tile("Requests").getByText("throttled/s").waitFor();
+  await ask("please expect 2 rules");
+  await shot("console_faults");
+}
 
 async function loseTheMajority() {
-  const victims = ["n1", "n2"];
-  for (const victim of victims) await buttonsOf(victim).getByRole("button", { name: "Kill" }).click();
+  await buttonsOf("n1").getByRole("button", { name: "Kill" }).click();
+  await buttonsOf("n2").getByRole("button", { name: "Pause" }).click();
   await summary.getByText("1 of 3 nodes up, 0 of 2 routers serving, 0 of 6 partitions have a leader, catalog without a leader").waitFor();
   assert.equal(await summary.getAttribute("data-state"), "bad");
   await page.getByText("r1 cannot reach a majority").waitFor();
@@ -57,14 +97,17 @@ async function loseTheMajority() {
   await tile("Staleness").getByText("n1 and n2 unreachable").waitFor();
   await shot("console_no_majority");
   await audit("a cluster without a majority");
-  for (const victim of victims) await startedAgain(victim);
-  await summary.getByText("3 of 3 nodes up, 2 of 2 routers serving").waitFor();
+  await press("Heal all");
+  await summary.getByText("3 of 3 nodes up, 2 of 2 routers serving").waitFor(RESTART);
+  await page.locator('#summary[data-state="up"]').waitFor();
+  assert.equal(await activeFaults.textContent(), "");
+  await ask("please expect 0 rules");
   say("lost the majority and got it back");
 }
 
 async function breakByKeyboard() {
-  const zone = await page.locator(".zone h3").first().textContent();
-  await buttonsOf(zone).getByRole("button", { name: "Cut" }).focus();
+  const zone = await page.locator(".zone h3").last().textContent();
+  await buttonsOf(zone).getByRole("button", { name: "Isolate" }).focus();
   await page.keyboard.press("Enter");
   await page.locator('.zone[data-state="cut"]').waitFor();
   await page.getByText(/cannot reach n\d/).first().waitFor();
@@ -72,10 +115,12 @@ async function breakByKeyboard() {
   await page.locator("#map .replica.behind").first().waitFor();
   await shot("console_az_cut_off");
   await audit("a broken cluster");
-  const label = buttonsOf(zone).getByRole("button", { name: "Cut" });
+  const label = buttonsOf(zone).getByRole("button", { name: "Isolate" });
   assert.ok(await label.evaluate((button) => button === document.activeElement), "the focus stays while everything changes");
   await page.getByRole("button", { name: "Heal all" }).click();
   await page.locator('.zone[data-state="cut"]').waitFor({ state: "detached" });
+  await press("Stop load");
+  await page.getByRole("button", { name: "Start load" }).waitFor();
   say(`cut off and healed ${zone}`);
 }
 
@@ -137,4 +182,4 @@ async function lookOnAPhoneInTheDark() {
   say("narrow and dark");
 }
 
-await session(seeAHealthyCluster, killALeader, loseTheMajority, breakByKeyboard, followALinkWithAToken, browseItems, ...workWithATable, ...diagnoseATable, lookAtTransactions, watchRequests, lookOnAPhoneInTheDark);
+await session(seeAHealthyCluster, killALeader, cutALinkAndSlowDisks, loseTheMajority, breakByKeyboard, followALinkWithAToken, browseItems, ...workWithATable, ...diagnoseATable, lookAtTransactions, watchRequests, lookOnAPhoneInTheDark);

@@ -14,6 +14,7 @@ async function seeWhatHappenedBefore() {
   await page.goto(url);
   await page.locator("#events").getByText("n3 is down: no connection").waitFor();
   await page.locator(".node").getByText(/^down since [\d: -]+: no connection$/).waitFor();
+  await page.getByText("Fault injection is off. To turn it on").waitFor();
   // The requests were made before the page was opened.
   assert.match(await page.locator(".tile", { has: page.getByRole("heading", { name: "Requests" }) }).locator(".axis").textContent(), /\d\/s$/);
 }
