@@ -158,6 +158,18 @@ def test_everything_can_be_looked_at_and_nothing_changes(stopped: LocalCluster) 
     assert state_of(data) == before
 
 
+def test_raft_shows_the_logs_of_stopped_nodes_side_by_side(stopped: LocalCluster) -> None:
+    for number in NUMBERS:
+        view = json.loads(inspect(stopped.data, "raft", number, "--json").out)
+        assert [one["role"] for one in view["replicas"]] == ["stopped"] * 3
+        for node in ("n1", "n3"):
+            terms = {one["index"]: one["term"] for one in lines(inspect(stopped.data, "log", node, number, "--json"))}
+            shown = {row["last"]: row["cells"][node]["term"] for row in view["log"] if row["cells"][node]}
+            assert shown.items() <= terms.items()
+            assert max(shown) == max(terms)
+    assert "use one of: 0, 1, 2, 3" in inspect(stopped.data, "raft", 9).err
+
+
 def test_the_log_says_what_each_entry_did(stopped: LocalCluster) -> None:
     entries = [entry for number in NUMBERS for entry in lines(inspect(stopped.data, "log", "n1", number, "--json"))]
     actions = [action for entry in entries for action in entry["actions"]]

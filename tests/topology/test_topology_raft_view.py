@@ -1,0 +1,147 @@
+"""Raft's events and logs, from real replicas to what the console and the commands show."""
+
+from __future__ import annotations
+
+import time
+
+import pytest
+from rich.console import Console
+
+from cli.raft import log_table
+from node.monitoring.raft_report import TERMS_MAX, replica_state
+from replication.events import EVENTS_MAX
+from replication.messages import Kind
+from runtime.clock import SkewedClock, SystemClock, event_clock
+from simulation.lone import Lone
+from topology.status.raft_events import EventLine, RaftHistory, incidents
+from topology.status.raft_logs import log_rows, partition_view
+from wire import data_pb2 as pb
+
+pytestmark = pytest.mark.unit
+
+
+def poll(history, lone):
+    state = replica_state(lone.replica, history.request_for("n1").since_s)
+    history.add(pb.RaftReply(node_id="n1", now_s=lone.clock.monotonic(), replicas=[state]))
+    return state
+
+
+def state(role, term, commit, last, starts):
+    return pb.RaftState(partition=1, role=role, term=term, commit_index=commit, last_index=last, term_starts=starts)
+
+
+def column(rows, node):
+    return [(row["first"], row["last"], *row["cells"][node].values()) for row in rows if row["cells"][node]]
+
+
+def test_ordinary_appends_and_heartbeats_record_no_event():
+    leader, follower = Lone(), Lone()
+    leader.elect()
+    follower.append(1, 1, 0, [1])
+    before = [replica_state(lone.replica).events for lone in (leader, follower)]
+    for index in range(2, 30):
+        leader.replica.propose(b"x", lambda *_: None)
+        leader.tick(0.1)
+        leader.sync()
+        leader.acknowledge()
+        follower.append(1, index, 1, [1], commit=index)
+        follower.append(1, index + 1, 1, [], commit=index + 1)
+    assert leader.replica.commit_index == follower.replica.commit_index == 30
+    assert [replica_state(lone.replica).events for lone in (leader, follower)] == before
+
+
+def test_the_retries_of_a_long_isolation_are_counted_and_keep_their_cause():
+    lone, history = Lone(), RaftHistory()
+    lone.append(1, 1, 0, [1])
+    for _ in range(2 * EVENTS_MAX):
+        lone.tick(1.5)
+        sent = poll(history, lone)
+    assert len(sent.events) == 1
+    assert len(lone.replica.engine.events.recent) == 4
+    assert [line.text for line in history.lines(1)[-2:]] == [
+        "n1 heard nothing from the leader, n2, for 1,500 ms",
+        "n1 asked for pre-votes for term 2 (256 times)",
+    ]
+
+
+def test_the_same_refusal_much_later_is_a_new_event():
+    lone = Lone()
+    for pause_s in (0, 1, 60):
+        lone.clock.advance(pause_s)
+        lone.append(1, 1, 0, [1])
+        lone.receive(Kind.PRE_VOTE_REQUEST, 2, "n3", index=2, log_term=1)
+    assert [event.count for event in replica_state(lone.replica).events if "refused" in event.text] == [2, 1]
+
+
+def test_only_the_newest_events_and_terms_are_kept():
+    lone, history = Lone(), RaftHistory(events_max=10)
+    for term in range(1, 201):
+        lone.clock.advance(0.01)
+        lone.append(term, 2 * term - 1, term - 1, [term, term])
+    sent = poll(history, lone)
+    assert len(sent.events) == EVENTS_MAX
+    assert sent.term_starts == {2 * term: term for term in range(201 - TERMS_MAX, 201)}
+    assert [line.term for line in history.lines()] == list(range(191, 201))
+
+
+def test_the_history_keeps_the_events_of_a_node_that_restarts():
+    lone, history = Lone(), RaftHistory()
+    lone.elect()
+    poll(history, lone)
+    history.add("no connection")
+    lone.clock.advance(5)
+    lone.replica = lone.make_replica()
+    poll(history, lone)
+    assert [line.kind for line in history.lines()][-2:] == ["elected", "started"]
+    assert history.lines(2) == []
+
+
+def test_an_injected_clock_fault_does_not_shift_events():
+    clock = SkewedClock(SystemClock())
+    clock.skew(offset_ms=-86_400_000, rate=1.5)
+    assert event_clock(clock)() == pytest.approx(time.time(), abs=3600)
+
+
+def test_a_pause_or_the_cause_of_the_next_election_starts_an_incident():
+    kinds = {0: "leader_lost", 0.1: "leader_lost", 0.2: "elected", 0.3: "following", 0.4: "transfer", 9: "truncated"}
+    lines = [EventLine(at_s, 1, "n1", kind, 1, "") for at_s, kind in kinds.items()]
+    assert [len(group) for group in incidents(lines)] == [4, 1, 1]
+
+
+def test_a_conflict_stays_in_view_however_far_the_new_leader_gets():
+    later_terms = {1000 * term: term for term in range(3, 15)}
+    old, new = state("leader", 1, 100, 104, {2: 1}), state("leader", 14, 90_000, 90_001, {2: 1, 102: 2, **later_terms})
+    rows = log_rows({"n1": old, "n2": new})
+    assert column(rows, "n1") == [(2, 100, 1, "committed"), (101, 101, 1, "uncommitted"), (102, 104, 1, "conflicting")]
+    assert column(rows, "n2")[-2:] == [(90_000, 90_000, 14, "committed"), (90_001, 90_001, 14, "uncommitted")]
+
+
+@pytest.mark.parametrize(
+    ("other", "expected"),
+    [
+        pytest.param(state("leader", 2, 6, 6, {2: 1, 6: 2}), "conflicting", id="a later leader's log is shorter"),
+        pytest.param(state("leader", 1, 5, 6, {2: 1}), "uncommitted", id="its own leader replied earlier"),
+        pytest.param(state("leader", 2, 99, 99, {50: 2}), "uncommitted", id="the leader has compacted the entry"),
+        pytest.param(state("follower", 2, 5, 6, {2: 1, 6: 2}), "uncommitted", id="there is no leader"),
+    ],
+)
+def test_an_entry_is_called_conflicting_only_if_that_is_known(other, expected):
+    assert column(log_rows({"n1": state("follower", 1, 5, 9, {2: 1}), "n2": other}), "n1")[-1][-1] == expected
+
+
+def test_the_table_shows_each_replica_or_why_it_is_missing():
+    replies = {
+        "n1": pb.RaftReply(replicas=[state("follower", 1, 2, 3, {2: 1})]),
+        "n2": pb.RaftReply(replicas=[state("leader", 2, 3, 3, {2: 1, 3: 2})]),
+        "n3": "[b]timed out",
+        "n4": pb.RaftReply(),
+    }
+    console = Console(width=200, color_system=None)
+    with console.capture() as captured:
+        console.print(log_table(partition_view(1, ("n1", "n2", "n3"), replies, ())))
+    rows = [[cell.strip() for cell in line.split("│")[1:-1]] for line in captured.get().splitlines() if "│" in line]
+    assert rows[0] == ["role", "follower", "leader", "[b]timed out"]
+    assert rows[-2:] == [
+        ["entry 2", "term 1 commit index", "term 1", ""],
+        ["entry 3", "term 1 conflicting", "term 2 commit index", ""],
+    ]
