@@ -75,7 +75,7 @@ def _locks(expect: Expectations, locks: Locks | None) -> list[Expectation]:
     for figure, limit in expect.locked_ms.model_dump().items() if expect.locked_ms is not None else ():
         if limit is not None:
             value: float = getattr(locks, f"{figure}_ms")
-            measured = f"{value:.0f} ms across {counted(locks.seen, 'lock')}" if locks.seen else "not measured"
+            measured = f"{value:.0f} ms ({counted(locks.seen, 'lock')})" if locks.seen else "not measured"
             found.append(
                 _expectation(
                     "locked_ms", f"{figure} at most {limit:g} ms", measured, bool(locks.seen) and value <= limit
@@ -158,7 +158,7 @@ def _gaps(name: str, bounds: Bounds, gaps: Sequence[Gap]) -> list[Expectation]:
     found = []
     for figure, limit in bounds.model_dump().items():
         if limit is not None:
-            measured = f"{figures[figure]:.0f} ms across {counted(len(values), 'fault')}" if values else "not measured"
+            measured = f"{figures[figure]:.0f} ms ({counted(len(values), 'fault')})" if values else "not measured"
             held = bool(values) and figures[figure] <= limit
             found.append(_expectation(name, f"{figure} at most {limit:g} ms", measured, held))
     return found

@@ -15,7 +15,7 @@ from typing import TypedDict
 
 from chaos.clients.log import CallOutcome, Operation
 from chaos.result import Event, FaultSpan, Gap, Move, Sample, Total
-from testbed.harness.observations import OUTAGES
+from testbed.harness.observations import OUTAGES, REQUEST_FAULT
 from testbed.histories.percentiles import percentile
 from topology.status.raft_events import EventLine
 
@@ -155,11 +155,13 @@ def gap_events(
 
 
 def unexplained(observed: Iterable[FaultSpan], injected: Sequence[FaultSpan]) -> tuple[FaultSpan, ...]:
-    """Return the observed faults, without the outages of processes that were victims of the scenario at the time."""
+    """Return the observed faults, without the outages and request faults that the scenario caused."""
     found = []
     for span in observed:
         active = [fault for fault in injected if fault.began_s <= span.ended_s and span.began_s <= fault.ended_s]
-        if span.name not in OUTAGES or set(span.victims).difference(*(fault.victims for fault in active)):
+        names = {fault.name.replace("-", "_") for fault in active}
+        are_victims = "kill_region" in names or not set(span.victims).difference(*(fault.victims for fault in active))
+        if not ((span.name in OUTAGES and are_victims) or (span.name == REQUEST_FAULT and "request" in names)):
             found.append(span)
     return tuple(found)
 

@@ -17,8 +17,10 @@ from chaos.moves import MoveLog
 from chaos.result import RunResult
 from chaos.splits import SplitLog
 from chaos.targets.base import Target
+from local.data_dir.folder import ClusterFolder
 from local.status.cluster_status import ClusterStatus
 from testbed.harness.observations import FaultLog, LeaderLog
+from testbed.harness.router_watch import RouterWatch
 from topology.base.addresses import join_address
 from topology.status.raft_events import RaftHistory
 from wire.channels import Channels
@@ -42,6 +44,7 @@ class Monitor(LeaderLog):
         self._zero_s = time.monotonic()
         self._terms_before: dict[int, int] = {}
         self._faults = FaultLog()
+        self._routers: RouterWatch | None = None
         self._raft = RaftHistory()
         self._channels = Channels({}, target.roster.access.certificates)
         self.move_log = MoveLog(partial(emit, "move"))
@@ -60,12 +63,17 @@ class Monitor(LeaderLog):
             self.changes = [replace(change, at_s=round(change.at_s - moved_s, 3)) for change in self.changes]
             self._terms_before = dict(self.terms)
             self._faults = FaultLog()
+        # The routers are found through the data directory, which containers do not share.
+        if self._target.kind != "compose":
+            self._routers = RouterWatch(ClusterFolder(self._target.fault_token_path().parent), zero_s, self._ending)
 
     def stop(self) -> None:
         """Stop the polling thread and poll one last time."""
         self._ending.set()
         if self._thread.is_alive():
             self._thread.join(END_TIMEOUT_S)
+        if self._routers is not None:
+            self._routers.thread.join(END_TIMEOUT_S)
         self._poll()
         self._channels.set_addresses({})
 
@@ -95,7 +103,8 @@ class Monitor(LeaderLog):
         """Add the faults that the scenario does not explain, and the Raft events of the longest gap."""
         zero_unix_s = time.time() - time.monotonic() + self._zero_s
         events = gap_events(result.longest_gap, self._raft.lines(), zero_unix_s, self.split_log.founder_of)
-        return replace(result, observed_faults=unexplained(self._faults.spans(), result.faults), gap_events=events)
+        observed = self._faults.spans() + (self._routers.spans() if self._routers else [])
+        return replace(result, observed_faults=unexplained(observed, result.faults), gap_events=events)
 
     def _run(self) -> None:
         while not self._ending.wait(POLL_INTERVAL_S):

@@ -116,7 +116,7 @@ class Verdict:
 class Expectation:
     name: str  # such as "write_gap_ms"
     wanted: str  # such as "p99 at most 1000 ms"
-    measured: str  # such as "640 ms over 50 faults"
+    measured: str  # such as "640 ms (50 faults)"
     held: bool
 
     @computed_field  # type: ignore[prop-decorator]

@@ -60,14 +60,15 @@ def status_of(result: RunResult) -> str:
 
 def summary(result: RunResult) -> list[tuple[str, str, str]]:
     """Return (subject, verdict, explanation) for correctness, for timing and, if overloaded, for the machine."""
-    checks = [one.name for one in result.verdicts if not one.held]
-    checks += ["the run ended early"] if result.broke else result.missed("correctness")
+    names = [one.name for one in result.verdicts if not one.held]
+    names += [] if result.broke else result.missed("correctness")
+    checks = [f"see “{title_of(name)}”" for name in names] + (["the run ended early"] if result.broke else [])
     if result.missed("effect") and not result.broke:
         checks.append(f"the faults had too little effect ({', '.join(map(title_of, result.missed('effect')))})")
     limits = result.missed("timing") if result.timing == "missed" else []
     lines: list[tuple[str, str, str]] = [
-        ("correctness", result.correctness, ", ".join(map(title_of, checks))),
-        ("timing", result.timing, ", ".join(map(title_of, limits))),
+        ("correctness", result.correctness, ", ".join(checks)),
+        ("timing", result.timing, ", ".join(f"see “{title_of(name)}”" for name in limits)),
     ]
     if result.machine_load is not None and result.machine_load.overloaded:
         advice = ". Repeat the run on an idle or larger machine before you trust its timing" if limits else ""

@@ -12,6 +12,7 @@ from wire.channels import TIMED_OUT
 
 # One command reaches its nodes one after another. Symptoms that begin and end this close together are one fault.
 SAME_FAULT_S = 0.6
+REQUEST_FAULT = "request fault"
 OUTAGES = {"down": "stopped, killed or unreachable", "unresponsive": "paused, overloaded or unreachable"}
 
 
@@ -73,6 +74,11 @@ class FaultLog:
     def spans(self) -> list[FaultSpan]:
         spans: list[FaultSpan] = []
         for (began_s, (name, process, detail)), ended_s in sorted(self._periods.items()):
+            # A pause can be seen first as a rule, and then as silence.
+            is_pause = spans and spans[-1].detail.startswith(f"{process}: the process was stopped")
+            if is_pause and name == "unresponsive" and began_s <= spans[-1].ended_s:
+                spans[-1] = replace(spans[-1], name=name)
+                continue
             span = FaultSpan(name=name, victim="", began_s=began_s, ended_s=ended_s)
             last = spans[-1] if spans and spans[-1].name == name else None
             if last and max(began_s - last.began_s, abs(ended_s - last.ended_s)) <= SAME_FAULT_S:

@@ -158,14 +158,14 @@ class Throttling(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Cluster:
-    """The cluster at the start of the run. `compiled` and `versions` cover the nodes that responded."""
+    """The cluster at the start of the run. `compiled` and `levels` cover the nodes that responded."""
 
     nodes: dict[str, str]  # the AZ of each node
     routers: dict[str, str]
     partitions: int
     durability: str
     compiled: dict[str, bool]
-    versions: tuple[str, ...]
+    levels: tuple[int, ...]  # the protocol levels of their programs; nodes report no release number
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
+from random import Random
 
 import pytest
 
@@ -10,9 +12,11 @@ from chaos import expect, metrics
 from chaos.clients.log import CallOutcome, ClientLog, Operation
 from chaos.clients.session import Session
 from chaos.expect import Measurements
-from chaos.result import FaultSpan, LeaderChange, Locks
+from chaos.locks import Lock, _longest_lock
+from chaos.result import FaultSpan, Gap, LeaderChange, Locks
 from chaos.scenario import Expectations
 from testbed.harness.connection import Pool, Unsent
+from topology.status.raft_events import EventLine
 
 pytestmark = pytest.mark.unit
 
@@ -166,3 +170,43 @@ def test_who_was_hit_leads_again_only_when_it_took_over_after_the_fault(at_s: fl
     leaders = [LeaderChange(at_s=at_s, partition=3, leader=leader, term=2)]
     expected = {"effects": {"lost": {"leads_again": True}}}
     assert judged(expected, faults=[span(3.0, 5.0, "lost")], leaders=leaders)["leads_again"] is held
+
+
+@pytest.mark.parametrize(
+    ("faults", "charged"),
+    [
+        pytest.param([span(2, 10), span(5, 19), span(13, 18)], [1, 2], id="healed before the gap"),
+        pytest.param([span(2, 12.95), span(12.95, 18)], [1], id="healed between two probes"),
+        pytest.param([span(2, 11), span(5, 12)], [1], id="none active, so the last to heal"),
+        pytest.param([span(2, 12), span(19, 20)], [0], id="the next fault follows the gap"),
+    ],
+)
+def test_gap_and_lock_are_charged_to_the_active_faults(faults: list[FaultSpan], charged: list[int]) -> None:
+    gaps = metrics.gaps([probe(tick / 10) for tick in range(300) if not 130 <= tick < 180], faults, {})
+    assert [(gap.fault, gap.began_s, gap.ms) for gap in gaps if gap.ms > 100] == [(n, 12.9, 5100) for n in charged]
+    locks = [Lock(ended_s=18, locked_ms=5000)]
+    assert [number for number in range(len(faults)) if _longest_lock(number, faults, locks).seen] == charged
+
+
+def test_longest_gap_near_any_fault_is_always_charged_to_some_fault() -> None:
+    for seed in range(500):
+        random = Random(seed)
+        faults = [span(start := random.uniform(0, 20), start + random.uniform(0, 4)) for _ in range(3)]
+        successes = sorted(random.uniform(0, 30) for _ in range(random.randrange(12)))
+        probes = [*map(probe, successes), *(probe(second, CallOutcome.FAILED) for second in range(30))]
+        near = [metrics.longest_s(successes, fault.began_s, fault.ended_s + metrics.AFTERMATH_S) for fault in faults]
+        assert max(gap.ms for gap in metrics.gaps(probes, faults, {})) == round(max(near) * 1000, 1), seed
+
+
+def test_gap_is_explained_by_the_events_of_its_partition_and_its_children() -> None:
+    gap = Gap(kind="write", partition=1, fault=0, ms=2000, led_by_victim=True, began_s=3.0)
+    places = [(101.0, 1), (103.5, 1), (103.6, 2), (104.0, 7), (106.0, 1)]
+    lines = [EventLine(at_s, partition, "n2", "elected", 2, "n2 won") for at_s, partition in places]
+    events = metrics.gap_events(gap, lines, zero_unix_s=100.0, founder_of={1: 1, 2: 2, 7: 1}.__getitem__)
+    assert [(event.at_s, event.text) for event in events] == [(3.5, "n2 won"), (4.0, "n2 won (partition 7)")]
+
+
+def test_observed_faults_are_kept_unless_the_scenario_caused_them() -> None:
+    down = replace(span(3.1, 5.1), name="down")
+    others = (replace(down, victims=("n2",)), replace(down, began_s=8, ended_s=9), replace(down, name="link fault"))
+    assert metrics.unexplained([down, *others], injected=[span(3, 5)]) == others

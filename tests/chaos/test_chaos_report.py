@@ -425,3 +425,25 @@ def test_splits_and_throttled_requests_are_drawn_and_listed() -> None:
     assert [shape["x0"] for shape in figure["layout"]["shapes"] if shape["type"] == "line"] == [2.5]
     assert '<td>7</td><td>throttling</td><td class="n">2.5</td><td class="n">1,234</td>' in render(result)
     assert "Partition splits" not in render(RESULT)
+
+
+def test_lines_do_not_bridge_intervals_without_a_sample() -> None:
+    result = replace(RESULT, seconds=3.0, samples=(sample(0.0, "write"), sample(1.5, "write")))
+    traces = {trace["name"]: trace for trace in figures.timeline(result)["data"]}
+    assert traces["write"]["y"] == [200, 0, 0, 200, 0, 0]
+    assert traces["write p99"]["y"] == [20, None, None, 20, None, None]
+    assert traces["write p99"]["marker"]["size"][3] > 0, "a value without neighbours must stay visible"
+
+
+def test_error_rates_of_samples_with_different_widths_add_up() -> None:
+    samples = (sample(0.0, "write", failed=1), replace(sample(0.1, "load", failed=10), width_s=1.0))
+    traces = {trace["name"]: trace for trace in figures.timeline(replace(RESULT, samples=samples))["data"]}
+    assert (traces["refused"]["x"], traces["refused"]["y"]) == ([0.25, 0.75], [12, 10])
+
+
+def test_longest_gap_is_shown_with_its_fault_and_raft_events() -> None:
+    gaps, events = (replace(RESULT.gaps[-1], began_s=3.0),), (Event(at_s=3.05, kind="elected", text=HOSTILE),)
+    page = Page(render(replace(RESULT, gaps=gaps, gap_events=events)))
+    assert "partition 1 succeeded for 100 ms, from 3.00 s to 3.10 s, during “kill n1 (az-a)”" in page.text
+    assert HOSTILE in page.texts
+    assert "Longest gap" not in Page(render(RESULT)).text, "earlier versions did not save when a gap began"

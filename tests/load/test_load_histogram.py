@@ -130,6 +130,7 @@ def test_a_long_run_keeps_rows_instead_of_histograms_and_loses_nothing_that_come
         for event in recorder.take(float("inf")):
             totals.add(event)
     assert totals.last(100, due=0)["read"].latencies.count < 100
+    assert "read" not in totals.last(2, due=50), "old seconds must not be shown as the current rate"
     rows = {one.second: one.done for one in totals.series() if one.kind == "read"}
     assert rows == dict.fromkeys(range(40), 4) | {3: 8}
     assert totals.summary(40.0)[0].done == 164

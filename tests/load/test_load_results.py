@@ -229,3 +229,19 @@ def test_a_page_of_two_runs_has_the_curves_of_both() -> None:
     for figure in (figures.rates_of_two(first, second), figures.curves_of_two(first, second)):
         plotly.graph_objects.Figure(figure)
         assert len(figure["data"]) == 2
+
+
+def test_seconds_without_a_response_count_as_zero_in_charts_and_comparisons() -> None:
+    steady = measured(1, rate=10, seconds=40)
+    stalled = replace(steady, series=tuple(row for row in steady.series if row.second % 3 == 0))
+    traces = {trace["name"]: trace["y"] for trace in figures.timeline(stalled)["data"]}
+    assert (traces["read"][1:3], traces["read p99"][1:3]) == ([0, 0], [None, None])
+    assert figures.rates_of_two(steady, stalled)["data"][1]["y"][1:3] == [0, 0]
+    assert next(row.is_real for row in compare(steady, stalled).differences if row.figure == "per s")
+
+
+def test_result_of_an_earlier_version_says_that_the_cluster_was_not_watched(tmp_path: Path) -> None:
+    document = json.loads(to_json(measured(1, seconds=1)))
+    del document["cluster"], document["unwatched_reason"], document["faults"], document["leaders"]
+    (tmp_path / "result.json").write_text(json.dumps(document))
+    assert re.search("not watched.*earlier version", render(load(tmp_path / "result.json")))

@@ -8,11 +8,15 @@ import signal
 import subprocess
 import sys
 import time
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from local.clients.request_faults import RequestFaults
+from local.data_dir.folder import ClusterFolder
 from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 from testbed.load import result as results
 
 pytestmark = [pytest.mark.cluster, pytest.mark.rotating("testbed/load", "cli/load")]
@@ -96,3 +100,28 @@ def test_ctrl_c_ends_in_order_with_the_results_so_far(shared_cluster: LocalClust
     assert found.interrupted
     assert found.all.done > 0
     assert 0 < found.seconds < time.monotonic() - began_s, "the actual duration, not the requested one"
+
+
+def test_report_describes_the_cluster_and_marks_faults_and_elections(tmp_path: Path) -> None:
+    overrides = {"fault_injection": {"enabled": True}, "durability": "os"}
+    with closing(LocalCluster(tmp_path / "cluster", routers=2, overrides=overrides)) as cluster:
+        cluster.start()
+        cluster.kill("r2")
+        with closing(RequestFaults(ClusterFolder(cluster.data))) as rules:
+            rules.add({"kind": "throttle", "table": "unused", "seconds": 300})
+        words = command(cluster, tmp_path, "--seconds", "120", "--rate", "50")
+        with subprocess.Popen(words, stdout=subprocess.PIPE, text=True) as process:
+            assert process.stdout is not None
+            next(line for line in process.stdout if "running: " in line and "/s, p50" in line)
+            victim = cluster.leader(1)
+            cluster.kill(victim)
+            wait_until(lambda: cluster.leader(1) != victim, timeout_s=30, what="another leader")
+            process.send_signal(signal.SIGINT)
+            assert f"down ({victim})" in process.stdout.read()
+    found = results.load(tmp_path / "result.json")
+    faults = {(fault.name, fault.victim) for fault in found.faults}
+    assert faults >= {("down", victim), ("down", "r2"), ("request fault", "r1")}
+    assert any(change.partition == 1 and change.leader != victim for change in found.timeline.elections)
+    page = (tmp_path / "report.html").read_text()
+    for text in ("n1 in az-a", "without being synced", "down (observed)", "new leader"):
+        assert text in page

@@ -1,0 +1,51 @@
+"""Polls a cluster's routers for outages and request faults, during a load test or a chaos run.
+
+It has its own thread, because a router responds slowly while a leader is missing, which must not delay other polls.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from contextlib import closing, suppress
+
+from local.base.errors import CommandError
+from local.clients.request_faults import RequestFaults
+from local.clients.status_probe import query_routers
+from local.data_dir.folder import ClusterFolder
+from testbed.harness.observations import REQUEST_FAULT, FaultLog, Symptom, outage
+from testbed.reports.timeline import FaultSpan
+from topology.settings.certificates import operator_certificates
+from wire.channels import TIMED_OUT
+from wire.router_health import OWN_REASONS
+
+POLL_INTERVAL_S = 0.5
+
+
+class RouterWatch:
+    """Polls from its creation until `stopping` is set. Times count from the monotonic time `zero_s`."""
+
+    def __init__(self, folder: ClusterFolder, zero_s: float, stopping: threading.Event) -> None:
+        self._faults = FaultLog()
+        self.thread = threading.Thread(target=self._run, args=(folder, zero_s, stopping), name="routers", daemon=True)
+        self.thread.start()
+
+    def spans(self) -> list[FaultSpan]:
+        """Wait for the polling to stop, and return the faults."""
+        self.thread.join()
+        return self._faults.spans()
+
+    def _run(self, folder: ClusterFolder, zero_s: float, stopping: threading.Event) -> None:
+        settings, cluster_id = folder.settings(), folder.cluster_id()
+        certificates = operator_certificates(settings)
+        listed: list[Symptom] = []
+        with closing(RequestFaults(folder)) as rules:
+            while not stopping.wait(POLL_INTERVAL_S):
+                at_s = round(time.monotonic() - zero_s, 3)
+                routers = query_routers(settings.routers, cluster_id, certificates=certificates)
+                lost = [router for router in routers if not router.ready and router.reason not in OWN_REASONS]
+                # Listing would wait long for a paused router, and fails if this user cannot read the fault token.
+                if settings.fault_injection.enabled and all(router.reason != TIMED_OUT for router in lost):
+                    with suppress(CommandError):
+                        listed = [Symptom(REQUEST_FAULT, rule["router"], rule["text"]) for rule in rules.describe()]
+                self._faults.note(listed + [outage(router.router_id, router.reason) for router in lost], at_s)
