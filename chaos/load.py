@@ -53,10 +53,8 @@ Result = TypeVar("Result")
 
 
 class WorkloadRunner:
-    def __init__(
-        self, target: Target, spec: WorkloadSpec, seed: int, log: ClientLog, *, encrypts_all: bool = False
-    ) -> None:
-        self._encrypts_all = encrypts_all
+    def __init__(self, target: Target, spec: WorkloadSpec, seed: int, log: ClientLog, table: str) -> None:
+        self._table = table
         self._target = target
         self._spec = spec
         self._seed = seed
@@ -71,7 +69,7 @@ class WorkloadRunner:
 
     def setup(self) -> None:
         """Create the table and set up the workloads. Raises TargetError."""
-        make_table(self._target, next(iter(self._regions)))
+        make_table(self._target, next(iter(self._regions)), self._table)
         self._thread.start()
         try:
             self._await(self._setup(), SETUP_TIMEOUT_S)
@@ -130,7 +128,7 @@ class WorkloadRunner:
         for region, target in self._regions.items():
             access, routers = target.roster.access, [one for one in target.members if one.is_router]
             pools = [Pool(one.name, one.az, *target.http_address(one.name), tls=access.tls) for one in routers]
-            self._sessions.append(Session(pools, self._log, target.partitions, region, access.credentials))
+            self._sessions.append(Session(pools, self._log, target.partitions, region, access.credentials, self._table))
         self._workloads = await asyncio.to_thread(self._make_workloads, self._sessions[0])
         if self._spec.regions is not None:
             self._workloads.append(Regions(self._sessions, regions_of(self._target), self._spec.regions, self._seed))
@@ -152,8 +150,8 @@ class WorkloadRunner:
     def _make_workloads(self, session: Session) -> list[Workload]:
         """Create the workloads. This can block, because choosing keys for an encrypted table takes requests."""
         with _first_router(self._target) as http:
-            if self._encrypts_all:
-                session.locate = partial(find_partition, http, session.region, TABLE, session.partitions)
+            if self._target.roster.settings.security.encryption == "all":
+                session.locate = partial(find_partition, http, session.region, self._table, session.partitions)
             return make_workloads(self._spec, session, self._target.roster.zones, self._seed)
 
     async def _run(self) -> None:
@@ -214,10 +212,10 @@ def _first_router(target: Target) -> HttpConnection:
     return HttpConnection(*address, tls=target.roster.access.tls, credentials=target.roster.access.credentials)
 
 
-def make_table(target: Target, region: str = DEFAULT_REGION) -> None:
+def make_table(target: Target, region: str = DEFAULT_REGION, table: str = TABLE) -> None:
     """Create the test table and wait until it is active. Raises TargetError."""
     request = {
-        "TableName": TABLE,
+        "TableName": table,
         "KeySchema": [{"AttributeName": "pk", "KeyType": "HASH"}],
         "AttributeDefinitions": [{"AttributeName": "pk", "AttributeType": "S"}],
         "BillingMode": "PAY_PER_REQUEST",
@@ -230,7 +228,7 @@ def make_table(target: Target, region: str = DEFAULT_REGION) -> None:
                 if response.status != 200 and response.error[0] != "ResourceInUseException":
                     last = f"CreateTable: {response.status} {response.body[:200]!r}"
                 else:
-                    response = http.call("DescribeTable", {"TableName": TABLE}, region=region)
+                    response = http.call("DescribeTable", {"TableName": table}, region=region)
                     if response.status == 200 and response.json["Table"]["TableStatus"] == "ACTIVE":
                         return
                     last = f"DescribeTable: {response.status} {response.body[:200]!r}"

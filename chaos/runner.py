@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import os
 import platform
+import secrets
 import signal
 import time
 import traceback
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
@@ -20,6 +21,7 @@ from pathlib import Path
 from chaos import expect, metrics, verdicts
 from chaos.arena import RunArena
 from chaos.clients.log import ClientLog
+from chaos.clients.session import TABLE
 from chaos.executor import Executor
 from chaos.faults.base import FaultServices
 from chaos.load import WorkloadRunner
@@ -28,13 +30,17 @@ from chaos.monitor import Monitor
 from chaos.region_lag import still_behind
 from chaos.result import FORMAT, Cluster, Event, FaultSpan, RunResult, Verdict
 from chaos.saved import RunFolder
-from chaos.scenario import Scenario
+from chaos.scenario import SECONDS_MAX, Scenario
 from chaos.schedule import plan
 from chaos.splits import hot_throttling, with_throttling
 from chaos.staleness import by_zone
 from chaos.targets.base import Target, TargetError, lagging_replicas
 from chaos.targets.local import LocalTarget
+from chaos.targets.running import RunningTarget
+from chaos.traffic.application import Application
+from chaos.traffic.base import Traffic
 from local.base.errors import CommandError
+from router.http.authorization import DEFAULT_REGION
 from runtime.plurals import counted
 from testbed.harness.machine_watch import MachineWatch
 from testbed.reports.machine_load import MachineLoad
@@ -50,6 +56,10 @@ POLL_INTERVAL_S = 0.1
 # Leadership counts as stable after this long without a change. Nodes start a leadership transfer sooner than this.
 SETTLED_S = 2.5
 SETTLED_TIMEOUT_S = 20.0
+
+
+class _ApplicationExited(Exception):
+    """Ends the fault schedule early."""
 
 
 @dataclass(slots=True)
@@ -74,6 +84,8 @@ class Run:
         command: str,
         rules: FaultServices | None = None,
         on_event: Callable[[Event], None] = lambda _event: None,
+        on_started: Callable[[Target], None] = lambda _target: None,
+        traffic: Traffic | None = None,
     ) -> None:
         """The result is saved in `folder`. `rules` gives access to the target's fault injection services, if any."""
         self._scenario = scenario
@@ -82,14 +94,18 @@ class Run:
         self._folder = RunFolder(folder)
         self._command = command
         self._rules = rules
-        self._log = ClientLog()
+        self._on_started = on_started
+        self._traffic = traffic
+        # The name must not be that of one of the user's tables.
+        self._table = f"{TABLE}-{secrets.token_hex(6)}" if traffic or isinstance(target, RunningTarget) else TABLE
+        self._log = ClientLog(injected_errors=scenario.injected_errors)
         self._arena = RunArena(target, rules)
         self._arena.on_event = on_event
         self._monitor: Monitor | None = None
         self._locks: LockWatch | None = None
         self._load: WorkloadRunner | None = None
         self._machine: MachineWatch | None = None
-        self._executor = Executor(self._arena, plan(scenario, seed), self._collect_exits, self._is_settled)
+        self._executor = Executor(self._arena, plan(scenario, seed), self._between_steps, self._is_settled)
         self._exits: list[tuple[str, int | None]] = []
         self._verdicts: list[Verdict] = []
         self._converged_s: float | None = None
@@ -119,8 +135,11 @@ class Run:
         finally:
             self._clean_up()
         result = self._result(began_at)
+        if self._monitor is not None:
+            result = self._monitor.annotate(result)
         if not result.passed:
-            self._folder.keep_logs(self._target)
+            self._folder.keep_logs()
+            result = replace(result, logs=tuple(self._folder.log_names))
         self._folder.write(result, self._log.calls, self._log.totals)
         self._folder.write_stream(self._log.stream_records)
         if interrupted is not None:
@@ -133,9 +152,10 @@ class Run:
         self.live.phase = "waiting for the cluster to become healthy"
         target.wait_healthy(HEALTHY_TIMEOUT_S)
         self._cluster = _describe(target)
-        self._load = WorkloadRunner(
-            target, self._scenario.workload, self._seed, self._log, encrypts_all=self._scenario.encrypts_all
-        )
+        self._on_started(target)
+        if isinstance(target, RunningTarget):
+            target.claim_tables(DEFAULT_REGION, f"{self._table}*")
+        self._load = WorkloadRunner(target, self._scenario.workload, self._seed, self._log, self._table)
         self._load.setup()
         for fault in self._scenario.faults:
             fault.prepare(self._arena)
@@ -145,15 +165,23 @@ class Run:
             self._locks = LockWatch(target, target.roster.access.certificates)
         self.live.phase = "waiting for leadership to settle"
         self._await_settled(self._monitor)
+        if self._traffic is not None:
+            self._start_traffic(self._traffic)
         self.live.phase = "running the workload and injecting faults"
         self._begin()
         try:
             self._executor.run(self._scenario.seconds)
-        finally:
-            self._executor.heal_all()
+        except _ApplicationExited:
+            self._arena.emit("note", "the application has exited")
+            self._check_schedule_completed()
+        self._executor.heal_all()
         self.live.phase = "faults healed; waiting for all replicas to catch up"
         self._await_converged()
-        self._pause(COOL_DOWN_S)
+        if self._traffic is not None:
+            self._await(self._traffic.has_ended, f"the {self._traffic.kind} to end")
+            self._verdicts.insert(0, self._traffic.verdict())
+        healed_s = max((span.ended_s for span in self._executor.spans()), default=0.0)
+        self._pause(max(COOL_DOWN_S, healed_s + metrics.AFTERMATH_S - self._arena.now_s()))
         self._loaded_s = self._arena.now_s()
         self._machine_load()
         self._load.stop()
@@ -168,6 +196,33 @@ class Run:
             *verdicts.of_history(self._log.calls, self._log.totals),
             verdicts.check_responses(self._log.unexpected),
         ]
+
+    def _start_traffic(self, traffic: Traffic) -> None:
+        """Delay the schedule until the first request, so that a slow start cannot miss the faults."""
+        traffic.start(self._table)
+        self._await(lambda: traffic.has_ended() or traffic.has_begun, f"the {traffic.kind}'s first request")
+        if not traffic.has_begun:
+            self._verdicts.append(traffic.verdict())
+            raise TargetError(f"the {traffic.kind} ended without sending a request to $AWS_ENDPOINT_URL")
+
+    def _await(self, is_done: Callable[[], bool], what: str) -> None:
+        self.live.phase = f"waiting for {what}"
+        deadline_s = time.monotonic() + SECONDS_MAX
+        while not is_done():
+            if time.monotonic() > deadline_s:
+                raise TargetError(f"timed out after {SECONDS_MAX} s waiting for {what}")
+            self._pause(POLL_INTERVAL_S)
+
+    def _between_steps(self) -> None:
+        self._collect_exits()
+        if isinstance(self._traffic, Application) and self._traffic.has_exited():
+            raise _ApplicationExited
+
+    def _check_schedule_completed(self) -> None:
+        done, planned = len(self._executor.done), sum(fault.times for fault in self._scenario.faults)
+        if done < planned:
+            detail = f"the application exited early, when {done} of {counted(planned, 'fault')} had ended"
+            self._verdicts.append(Verdict(name="schedule completed", held=False, decided=False, detail=detail))
 
     def _is_settled(self) -> bool:
         return self._monitor is not None and self._monitor.quiet_s() >= SETTLED_S and not unhealthy_reason(self._target)
@@ -221,7 +276,9 @@ class Run:
         """Record the processes that exited on their own, and report an error if no fault explains an exit."""
         for ended in self._target.ended():
             due = self._arena.expected_exits.pop(ended.name, None)
-            is_due = due is not None and due == ended.status
+            # Only a process's parent can read its exit status.
+            is_unreadable = ended.status is None and isinstance(self._target, RunningTarget)
+            is_due = due is not None and (due == ended.status or is_unreadable)
             if not (is_due and ended.name in self._arena.uncounted_exits):
                 self._exits.append((ended.name, ended.status))
             kind = "process" if is_due else "error"
@@ -230,8 +287,9 @@ class Run:
     def _clean_up(self) -> None:
         """Stop everything that was started. Each step runs even if an earlier one failed."""
         # Ignore signals, because a second Ctrl-C would leave the cluster broken. The cleanup has its own timeouts.
+        # A process that the cleanup restarts would inherit SIG_IGN, so use a handler that does nothing.
         stops = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-        previous = {number: signal.signal(number, signal.SIG_IGN) for number in stops}
+        previous = {number: signal.signal(number, lambda *_: None) for number in stops}
         try:
             self._stop_components()
         finally:
@@ -240,6 +298,8 @@ class Run:
 
     def _stop_components(self) -> None:
         steps: list[tuple[str, Callable[[], None]]] = [("faults", self._executor.heal_all)]
+        if self._traffic is not None:
+            steps.append((self._traffic.kind, self._traffic.stop))
         if self._load is not None:
             steps += [("clients", self._load.stop), ("clients", self._load.close)]
         if self._monitor is not None:
@@ -298,6 +358,8 @@ class Run:
         held = (
             all(line.held for line in expectations) and all(one.held for one in self._verdicts) and bool(self._verdicts)
         )
+        zero_s = time.monotonic() - self._arena.now_s()
+        added_samples, added_totals = self._traffic.measurements(zero_s) if self._traffic else ([], [])
         return RunResult(
             format=FORMAT,
             scenario=self._scenario.name,
@@ -311,16 +373,16 @@ class Run:
             passed=held and not self._broke,
             verdicts=tuple(self._verdicts),
             expectations=tuple(expectations),
-            totals=tuple(totals),
+            totals=(*totals, *added_totals),
             errors=dict(self._log.errors),
             faults=tuple(spans),
             gaps=tuple(gaps),
-            samples=tuple(metrics.samples(operations)),
+            samples=(*metrics.samples(operations), *added_samples),
             leaders=tuple(self._monitor.changes) if self._monitor is not None else (),
             staleness=tuple(by_zone(self._log.calls)),
             events=tuple(self._arena.events),
             history_file=RunFolder.HISTORY,
-            logs=tuple(self._folder.log_names),
+            traffic_file=self._traffic.saved_file if self._traffic else "",
             broke=self._broke,
             locks=locks,
             region_lags=tuple(self._log.region_lags),

@@ -52,9 +52,8 @@ class RunFolder:
             # The cluster never started.
             self._logs = {}
 
-    def keep_logs(self, target: Target) -> None:
+    def keep_logs(self) -> None:
         """Write the logs that `read_logs` collected."""
-        del target
         folder = self.folder / "logs"
         for name, text in self._logs.items():
             folder.mkdir(exist_ok=True)

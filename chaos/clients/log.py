@@ -42,12 +42,6 @@ class Operation:
 
 
 @dataclass(slots=True)
-class LiveCounters:
-    ended: int = 0
-    errors: int = 0
-
-
-@dataclass(slots=True)
 class ClientLog:
     operations: list[Operation] = field(default_factory=list)
     calls: list[Call] = field(default_factory=list)
@@ -60,10 +54,8 @@ class ClientLog:
     errors: Counter[str] = field(default_factory=Counter)
     # Responses that no fault can explain.
     unexpected: list[str] = field(default_factory=list)
-    live: LiveCounters = field(default_factory=LiveCounters)
+    # The error codes that the scenario's request faults cause.
+    injected_errors: frozenset[str] = frozenset()
 
     def add(self, operation: Operation) -> None:
         self.operations.append(operation)
-        self.live.ended += 1
-        if operation.outcome is not CallOutcome.OK:
-            self.live.errors += 1

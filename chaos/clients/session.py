@@ -15,7 +15,7 @@ from typing import Any
 
 from access.signing import Credentials
 from chaos.clients.log import CallOutcome, ClientLog, Operation
-from chaos.clients.registers import keys_for_partitions, partition_of_key
+from chaos.clients.placement import keys_for_partitions, partition_of_key
 from dynamo.throttling import THROTTLING_CODES
 from router.http.authorization import DEFAULT_REGION
 from testbed.harness.connection import Lost, Pool, Reply, Routers, Unsent, short_reason
@@ -80,7 +80,9 @@ class Session:
         partitions: int,
         region: str = DEFAULT_REGION,
         credentials: Credentials | None = None,
+        table: str = TABLE,
     ) -> None:
+        self.table = table
         self._credentials = credentials
         self.region = region
         self.pools = tuple(pools)
@@ -146,7 +148,7 @@ class Session:
         An open loop passes `due_s`, the time from which the request's latency is measured.
         """
         # In a transaction, each action names its own table.
-        body = dict(request) if "TransactItems" in request else {"TableName": TABLE, **request}
+        body = dict(request) if "TransactItems" in request else {"TableName": self.table, **request}
         # Probes omit the trace header, so that they measure what an ordinary client gets.
         headers = "" if is_probe else TRACE_HEADER
         data = request_bytes(
@@ -159,7 +161,7 @@ class Session:
         try:
             pool, reply = await self._routers.call(client, data, RESPONSE_TIMEOUT_S)
             served_by = reply.served_by
-            outcome, label, document, condition_failed = classify_reply(reply, kind)
+            outcome, label, document, condition_failed = classify_reply(reply, kind, self.log.injected_errors)
         except Unsent as error:
             label, was_sent = f"not sent: {short_reason(error)}", False
         except Lost as error:
@@ -186,7 +188,7 @@ class Session:
             return stream_writer.Reply(Outcome.FAILED, {})
         except Lost:
             return stream_writer.Reply(Outcome.UNKNOWN, {})
-        outcome, label, document, condition_failed = classify_reply(reply, "write")
+        outcome, label, document, condition_failed = classify_reply(reply, "write", self.log.injected_errors)
         code = _code_of(document)
         if condition_failed or code == CONFLICT:
             return stream_writer.Reply(Outcome.FAILED, document)
@@ -204,7 +206,9 @@ class Session:
         )
 
 
-def classify_reply(reply: Reply, kind: str) -> tuple[CallOutcome, str, dict[str, Any], bool]:
+def classify_reply(
+    reply: Reply, kind: str, injected: frozenset[str] = frozenset()
+) -> tuple[CallOutcome, str, dict[str, Any], bool]:
     """Return the outcome of a response, its error label, its JSON body, and whether a condition failed."""
     try:
         document: dict[str, Any] = json.loads(reply.body) if reply.body else {}
@@ -220,7 +224,7 @@ def classify_reply(reply: Reply, kind: str) -> tuple[CallOutcome, str, dict[str,
     label = f"{reply.status} {code}"
     if code == IN_PROGRESS:
         return CallOutcome.UNKNOWN, label, document, False
-    if (reply.status, code) in REFUSED:
+    if (reply.status, code) in REFUSED or (reply.status == 400 and code in injected):
         return CallOutcome.FAILED, label, document, False
     if (reply.status, code) == (500, "InternalServerError"):
         # A failed read has no effect, so its outcome is never unknown.

@@ -39,7 +39,7 @@ class ProcessExit:
 
 
 class Target(Protocol):
-    """A cluster that is dedicated to one run."""
+    """The cluster of one run."""
 
     kind: str  # the value of --against that selects this target
 
@@ -52,9 +52,13 @@ class Target(Protocol):
         """Wait until all processes are ready, all partitions have leaders and no replica lags. Raises TargetError."""
 
     def close(self) -> None:
-        """Stop all processes, even paused or half-started ones. Raises TargetError if anything is left behind."""
+        """Remove what the run created, even paused or half-started processes. Raises TargetError on a leak."""
 
     # --- members and status
+
+    @property
+    def cluster_id(self) -> str:
+        """The id that the cluster's processes report, once it has started."""
 
     @property
     def partitions(self) -> int:

@@ -85,10 +85,11 @@ class ComposeTarget:
         nodes = {node.id: first + len(routers) + number for number, node in enumerate(self.settings.nodes)}
         last = first + len(routers) + len(nodes)
         self._ports = Ports(nodes, routers, {name: last + number for number, name in enumerate(others)})
+        consoles = {name: last + others.index(f"{name}_console") for name in routers}
         self.name = f"trizone-{secrets.token_hex(4)}"
         self._project: Project | None = None
         self._exit_watcher: ExitWatcher | None = None
-        self._cluster_id = ""
+        self.cluster_id = ""
         # The settings with the addresses at which the host reaches the containers.
         self._outside = self.settings.model_copy(
             update={
@@ -96,7 +97,9 @@ class ComposeTarget:
                     node.model_copy(update={"host": HOST, "port": nodes[node.id]}) for node in self.settings.nodes
                 ),
                 "routers": tuple(
-                    one.model_copy(update={"http_host": HOST, "http_port": routers[one.id]})
+                    one.model_copy(
+                        update={"http_host": HOST, "http_port": routers[one.id], "metrics_port": consoles[one.id]}
+                    )
                     for one in self.settings.routers
                 ),
             }
@@ -150,9 +153,9 @@ class ComposeTarget:
     def _is_healthy(self, *, allow_lag: bool = False) -> bool:
         """Whether all processes are ready and connected and, unless `allow_lag` is set, no replica lags."""
         try:
-            if not self._cluster_id:
+            if not self.cluster_id:
                 stored = self._running.read_file("n1", f"{SHARED_FOLDER}/cluster-id").strip()
-                self._cluster_id = qualified(stored, self.settings.account_id)
+                self.cluster_id = qualified(stored, self.settings.account_id)
         except EngineError:
             return False
         status = self.status()
@@ -202,9 +205,9 @@ class ComposeTarget:
         return HOST, self.roster.node(node).port
 
     def status(self, timeout_s: float = PROBE_TIMEOUT_S) -> ClusterStatus:
-        if not self._cluster_id:
+        if not self.cluster_id:
             raise TargetError("the cluster was never started")
-        return self.roster.status(self._cluster_id, timeout_s)
+        return self.roster.status(self.cluster_id, timeout_s)
 
     def container(self, name: str) -> str:
         """Return the id of a member's container. Raises TargetError."""

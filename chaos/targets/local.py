@@ -18,7 +18,6 @@ from local.clients.console_api import NoResponse, Refused, best_api
 from local.clients.status_probe import PROBE_TIMEOUT_S, NodeProbe
 from local.status.cluster_status import ClusterStatus
 from testbed.harness.cluster import LocalCluster, processes_below
-from testbed.harness.settings import HOST
 from testbed.harness.waiting import NeverHappened
 from topology.settings.archive import ArchiveSettings
 from wire import data_pb2
@@ -33,6 +32,7 @@ class LocalTarget:
     """Three nodes and, by default, three routers in three AZs, as local processes."""
 
     kind = "local"
+    lag_entries_max = 0
 
     def __init__(
         self,
@@ -64,7 +64,7 @@ class LocalTarget:
         # Fetching the layout refreshes the cluster's list of nodes, which may still include removed nodes.
         self._call(self._cluster.layout)
         try:
-            self._cluster.wait_whole(timeout_s)
+            self._cluster.wait_whole(timeout_s, self.lag_entries_max)
         except NeverHappened as never:
             raise TargetError(str(never)) from never
 
@@ -84,6 +84,10 @@ class LocalTarget:
     # --- members and status
 
     @property
+    def cluster_id(self) -> str:
+        return self._cluster.cluster_id
+
+    @property
     def partitions(self) -> int:
         return self._cluster.settings.partitions.count
 
@@ -99,10 +103,11 @@ class LocalTarget:
         return self._roster
 
     def http_address(self, router: str) -> tuple[str, int]:
-        return HOST, self._cluster.settings.router(router).http_port
+        settings = self.roster.settings.router(router)
+        return settings.http_host, settings.http_port
 
     def grpc_address(self, node: str) -> tuple[str, int]:
-        return HOST, self.roster.node(node).port
+        return self.roster.node(node).host, self.roster.node(node).port
 
     def status(self, timeout_s: float = PROBE_TIMEOUT_S) -> ClusterStatus:
         return self.roster.status(self._cluster.cluster_id, timeout_s)
@@ -120,19 +125,21 @@ class LocalTarget:
         gone = [record for record in list(self._records.values()) if not record.is_alive]
         for record in gone:
             del self._records[record.name]
-            self._ended.append(ProcessExit(record.name, self._cluster.exit_status(record.name, record)))
+            self._ended.append(ProcessExit(record.name, self._cluster.supervisor.exit_code(record)))
 
     # --- process control
 
-    def kill(self, names: Sequence[str]) -> None:
+    def _untrack(self, names: Sequence[str]) -> None:
         self._collect_ended()
         for name in names:
             self._records.pop(name, None)
+
+    def kill(self, names: Sequence[str]) -> None:
+        self._untrack(names)
         self._call(lambda: self._cluster.supervisor.kill_some(names))
 
     def terminate(self, name: str) -> None:
-        self._collect_ended()
-        self._records.pop(name, None)
+        self._untrack([name])
         self._call(lambda: self._cluster.supervisor.stop_one(name))
 
     def start_process(self, name: str) -> None:

@@ -29,7 +29,7 @@ class Roster:
     def __init__(self, settings: ClusterSettings) -> None:
         """`settings` has the founding nodes and the routers, with the addresses at which this process reaches them."""
         # The nodes in these settings include those that have left.
-        self._settings = settings
+        self.settings = settings
         self.access = access_of(settings)
         self.nodes: tuple[NodeSettings, ...] = tuple(settings.nodes)
         # The AZ of every current and former member. Updated in place.
@@ -46,19 +46,19 @@ class Roster:
     def members(self) -> list[Member]:
         """The current nodes in join order, followed by the routers."""
         nodes = [Member(node.id, node.az, False) for node in self.nodes]
-        return nodes + [Member(router.id, router.az, True) for router in self._settings.routers]
+        return nodes + [Member(router.id, router.az, True) for router in self.settings.routers]
 
     @property
     def former(self) -> list[Member]:
         """The nodes that were removed or lost."""
-        return [Member(node.id, node.az, False) for node in self._settings.nodes if node not in self.nodes]
+        return [Member(node.id, node.az, False) for node in self.settings.nodes if node not in self.nodes]
 
     def node(self, name: str) -> NodeSettings:
         """A current or former node."""
-        return self._settings.node(name)
+        return self.settings.node(name)
 
     def add(self, node: NodeSettings) -> None:
-        self._settings = self._settings.model_copy(update={"nodes": (*self._settings.nodes, node)})
+        self.settings = self.settings.model_copy(update={"nodes": (*self.settings.nodes, node)})
         self.zones[node.id] = node.az
         self.added.append(node.id)
         self.nodes = (*self.nodes, node)
@@ -66,8 +66,8 @@ class Roster:
     def change_port(self, name: str, port: int) -> None:
         """Record the port at which a node is reached after a restart."""
         moved = self.node(name).model_copy(update={"port": port})
-        known = tuple(moved if node.id == name else node for node in self._settings.nodes)
-        self._settings = self._settings.model_copy(update={"nodes": known})
+        known = tuple(moved if node.id == name else node for node in self.settings.nodes)
+        self.settings = self.settings.model_copy(update={"nodes": known})
         self.nodes = tuple(moved if node.id == name else node for node in self.nodes)
 
     def drop(self, name: str) -> None:
@@ -80,7 +80,7 @@ class Roster:
         layouts = [answer.status.layout for answer in answers if answer.status is not None]
         with self._lock:
             self.layout = max([self.layout, *layouts], key=lambda layout: layout.version)
-        status = collect(self._settings, cluster_id, answers, (), {})
+        status = collect(self.settings, cluster_id, answers, (), {})
         names = {node.id for node in nodes}
         return replace(status, nodes=tuple(row for row in status.nodes if row.id in names))
 

@@ -14,7 +14,7 @@ from collections.abc import Callable, Coroutine, Mapping, Sequence
 from functools import partial
 from typing import Any
 
-from chaos.clients.session import TABLE, Session
+from chaos.clients.session import Session
 from chaos.result import Verdict
 from chaos.workloads.base import WorkloadError, verdict
 from chaos.workloads.transfers import OPENING_BALANCE, Transfers
@@ -58,7 +58,9 @@ class Backups:
         wanted = {"PointInTimeRecoveryEnabled": True}
         try:
             async with asyncio.timeout(SETUP_S_MAX):
-                await self._send("UpdateContinuousBackups", TableName=TABLE, PointInTimeRecoverySpecification=wanted)
+                await self._send(
+                    "UpdateContinuousBackups", TableName=self._session.table, PointInTimeRecoverySpecification=wanted
+                )
                 await self._until_restorable(time.time())
         except (_UnexpectedError, TimeoutError) as error:
             raise WorkloadError(f"cannot enable point-in-time recovery during setup: {error!r}") from error
@@ -83,7 +85,8 @@ class Backups:
     async def _run(self) -> None:
         for kind in itertools.cycle(("backup", "instant")):
             if len(self._waits_for) < IN_FLIGHT_MAX:
-                self._tasks.append(asyncio.create_task(self._restore_and_check(kind, f"{kind}-{len(self._tasks)}")))
+                name = f"{self._session.table}-{kind}-{len(self._tasks)}"
+                self._tasks.append(asyncio.create_task(self._restore_and_check(kind, name)))
             await self._session.pause(self._every_s / 2)
             if self._session.stopping.is_set():
                 return
@@ -116,7 +119,7 @@ class Backups:
         Returns None as the restore time, and the most transfers that each account can have had in the backup.
         """
         self._waits_for[name] = "its backup to become AVAILABLE"
-        details = (await self._send("CreateBackup", TableName=TABLE, BackupName=name))["BackupDetails"]
+        details = (await self._send("CreateBackup", TableName=self._session.table, BackupName=name))["BackupDetails"]
         arn = details["BackupArn"]
         while details["BackupStatus"] != "AVAILABLE":
             await asyncio.sleep(POLL_S)
@@ -133,7 +136,9 @@ class Backups:
         await asyncio.sleep(MARGIN_S)
         most = self.transfers.possible()
         await self._until_restorable(time_s)
-        await self._restore("RestoreTableToPointInTime", name, SourceTableName=TABLE, RestoreDateTime=time_s)
+        await self._restore(
+            "RestoreTableToPointInTime", name, SourceTableName=self._session.table, RestoreDateTime=time_s
+        )
         return time_s, most
 
     async def _restore(self, operation: str, name: str, **source: object) -> None:
@@ -142,7 +147,9 @@ class Backups:
 
     async def _until_restorable(self, time_s: float) -> None:
         while True:
-            found = (await self._send("DescribeContinuousBackups", TableName=TABLE))["ContinuousBackupsDescription"]
+            found = (await self._send("DescribeContinuousBackups", TableName=self._session.table))[
+                "ContinuousBackupsDescription"
+            ]
             if found["PointInTimeRecoveryDescription"].get("LatestRestorableDateTime", 0) >= time_s:
                 return
             await asyncio.sleep(POLL_S)

@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Callable, Coroutine, Mapping
 from typing import Any
 
-from chaos.clients.session import TABLE, Session
+from chaos.clients.session import Session
 from chaos.result import Verdict
 from chaos.targets.base import TargetError
 from chaos.targets.local import LocalTarget
@@ -81,9 +81,13 @@ class Encryption:
         arn = (await self._send("TrentService.CreateKey", {}))["KeyMetadata"]["Arn"]
         self._waits_for = f"the table to be encrypted with {arn}"
         wanted = {"Enabled": True, "SSEType": "KMS", "KMSMasterKeyId": arn}
-        await self._send("UpdateTable", {"TableName": TABLE, "SSESpecification": wanted}, "already encrypted with")
+        await self._send(
+            "UpdateTable", {"TableName": self._session.table, "SSESpecification": wanted}, "already encrypted with"
+        )
         while True:
-            shown = (await self._send("DescribeTable", {"TableName": TABLE}))["Table"].get("SSEDescription", {})
+            shown = (await self._send("DescribeTable", {"TableName": self._session.table}))["Table"].get(
+                "SSEDescription", {}
+            )
             if (shown.get("Status"), shown.get("KMSMasterKeyArn")) == ("ENABLED", arn):
                 return
             await asyncio.sleep(POLL_S)

@@ -20,7 +20,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from chaos.clients.session import TABLE, Session
+from chaos.clients.session import Session
 from chaos.result import Verdict
 from chaos.workloads import recording_function
 from chaos.workloads.backups import Backups
@@ -48,11 +48,11 @@ class Everything:
         self._think_s = think_ms / 1000
         self._turns = itertools.count()
         self._table = SharedTable(
-            name=TABLE,
+            name=self._session.table,
             regions={session.region: partial(self._send, session) for session in sessions},
             key_of=lambda name: dict(key_of(name)),
             balance="balance",
-            function=PythonFunction(data, self._session.region),
+            function=PythonFunction(data, self._session.region, self._session.table),
             logged_ms=lambda sequence: sequence // PLACES >> 16,
             now_s=time.monotonic,
             wall_s=time.time,
@@ -101,9 +101,10 @@ def verdict_of(finding: FeatureFinding) -> Verdict:
 class PythonFunction:
     """Implements testbed.histories.features.table.FunctionHost with a Python file that the cluster's workers run."""
 
-    def __init__(self, data: Path, region: str) -> None:
+    def __init__(self, data: Path, region: str, table: str) -> None:
         self._data = data
         self._region = region
+        self._table = table
         self._folder = data.with_name("function")
 
     async def attach(self, stream_arn: str) -> None:
@@ -115,7 +116,7 @@ class PythonFunction:
         self._folder.mkdir(exist_ok=True)
         file = shutil.copy(recording_function.__file__, self._folder)
         options = "--from-start", "--lanes", "2", "--region", self._region, "--data", str(self._data)
-        command = module_command("cli.main", "trigger", "add", TABLE, f"{file}:handler", *options)
+        command = module_command("cli.main", "trigger", "add", self._table, f"{file}:handler", *options)
         done = subprocess.run(command, capture_output=True, text=True, check=False)
         if done.returncode:
             raise GaveUp(f"trizone trigger add: {done.stderr.strip()}")

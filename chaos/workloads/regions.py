@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any
 
 from chaos.clients.log import CallOutcome
-from chaos.clients.session import TABLE, Session
+from chaos.clients.session import Session
 from chaos.region_lag import Beat, Outage, behind_ms, check_outages
 from chaos.result import RegionLag, Verdict
 from chaos.scenario import RegionsSpec
@@ -52,9 +52,9 @@ class Regions:
             await asyncio.to_thread(self._target.delay_links, self._spec.delay_ms)
 
     async def _join(self, session: Session) -> bool:
-        table = (await session.send("DescribeTable", {"TableName": TABLE}, client=0)).body.get("Table")
+        table = (await session.send("DescribeTable", {"TableName": session.table}, client=0)).body.get("Table")
         if table is None:
-            request = {"TableName": TABLE, "ReplicaUpdates": [{"Create": {"RegionName": session.region}}]}
+            request = {"TableName": session.table, "ReplicaUpdates": [{"Create": {"RegionName": session.region}}]}
             await self._sessions[0].send("UpdateTable", request, client=0)
         return table is not None and table["TableStatus"] == "ACTIVE"
 
@@ -153,7 +153,7 @@ def differences(tables: dict[str, dict[str, Json]]) -> list[str]:
 
 async def _scan(session: Session) -> dict[str, Json] | None:
     items: dict[str, Json] = {}
-    request = {"TableName": TABLE, "ConsistentRead": True}
+    request = {"TableName": session.table, "ConsistentRead": True}
     while (reply := await session.send("Scan", request, client=0)).outcome is Outcome.OK:
         items |= {item["pk"]["S"]: item for item in reply.body["Items"]}
         if "LastEvaluatedKey" not in reply.body:

@@ -13,7 +13,7 @@ import random
 from collections.abc import Coroutine
 from typing import Any
 
-from chaos.clients.session import TABLE, Session
+from chaos.clients.session import Session
 from chaos.result import Verdict
 from chaos.workloads.base import final_item, key_of, randoms, until, verdict
 from runtime.json_type import Json
@@ -34,7 +34,7 @@ class Streams:
         self._session = session
         self._keys = session.choose_keys("streamed", KEYS_EACH)
         self._writer = StreamWriter(
-            TABLE, [dict(key_of(key)) for key in self._keys], session.now_s, repeats_tokens=True
+            self._session.table, [dict(key_of(key)) for key in self._keys], session.now_s, repeats_tokens=True
         )
         self._draw, *self._randoms = randoms(seed, "streams", clients + 1)
         self._think_s = think_ms / 1000
@@ -51,10 +51,10 @@ class Streams:
         self._session.log.stream_records = self._consumer.records
 
     async def _enable(self) -> bool:
-        table = (await self._send("DescribeTable", {"TableName": TABLE})).body.get("Table", {})
+        table = (await self._send("DescribeTable", {"TableName": self._session.table})).body.get("Table", {})
         if "LatestStreamArn" not in table:
             wanted = {"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"}
-            await self._send("UpdateTable", {"TableName": TABLE, "StreamSpecification": wanted})
+            await self._send("UpdateTable", {"TableName": self._session.table, "StreamSpecification": wanted})
             return False
         self._consumer.arn = table["LatestStreamArn"]
         await self._consumer.describe()
@@ -103,5 +103,7 @@ class Streams:
     async def _disable(self) -> bool:
         await self._consumer.describe()
         if self._consumer.status == "ENABLED":
-            await self._send("UpdateTable", {"TableName": TABLE, "StreamSpecification": {"StreamEnabled": False}})
+            await self._send(
+                "UpdateTable", {"TableName": self._session.table, "StreamSpecification": {"StreamEnabled": False}}
+            )
         return self._consumer.status == "DISABLED"

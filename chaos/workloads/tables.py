@@ -52,7 +52,7 @@ class Tables:
         steps = {"creating": self._create, "indexing": self._index, "deleting": self._delete}
         for number in itertools.count():
             for what, step in steps.items():
-                await self._finish(f"{what} table {number}", partial(step, f"changing-{number}"))
+                await self._finish(f"{what} table {number}", partial(step, f"{self._session.table}-changing-{number}"))
                 if self._session.stopping.is_set():
                     return
 

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from chaos.clients.log import CallOutcome
-from chaos.clients.session import TABLE, CallResult, Session
+from chaos.clients.session import CallResult, Session
 from chaos.result import Verdict
 from chaos.workloads.base import (
     BACKOFF_S,
@@ -52,6 +52,7 @@ class Ledger:
 class Transfer:
     """One transfer, across all of its attempts."""
 
+    table: str
     source: str
     destination: str
     amount: int
@@ -63,8 +64,8 @@ class Transfer:
         self.request = {
             "ClientRequestToken": self.token,
             "TransactItems": [
-                _update(self.source, "-", self.amount, "balance >= :x"),
-                _update(self.destination, "+", self.amount, "attribute_exists(balance)"),
+                _update(self.table, self.source, "-", self.amount, "balance >= :x"),
+                _update(self.table, self.destination, "+", self.amount, "attribute_exists(balance)"),
             ],
         }
 
@@ -109,7 +110,9 @@ class Transfers(RandomClients):
                 token = f"{self._seed}-{number}-{count}"
                 for key in (source, destination):
                     self._ledgers[key].in_flight += 1
-                result = await self._perform(Transfer(source, destination, rng.randint(1, AMOUNT_MAX), token), number)
+                result = await self._perform(
+                    Transfer(self._session.table, source, destination, rng.randint(1, AMOUNT_MAX), token), number
+                )
                 for key in (source, destination):
                     self._ledgers[key].in_flight -= 1
             await session.pause(rng.uniform(0.5, 1.5) * self._think_s if result.ok else BACKOFF_S)
@@ -146,7 +149,7 @@ class Transfers(RandomClients):
     async def _read_bank(self, bank: int, client: int) -> CallResult:
         """Read all accounts of a bank in one transaction, and add the result to the history."""
         keys = self.banks[bank]
-        request = {"TransactItems": [{"Get": {"TableName": TABLE, "Key": key_of(key)}} for key in keys]}
+        request = {"TransactItems": [{"Get": {"TableName": self._session.table, "Key": key_of(key)}} for key in keys]}
         result = await self._session.call("TransactGetItems", keys[0], request, kind="total", client=client)
         if result.ok:
             call = Call(
@@ -193,10 +196,10 @@ def account_problems(key: str, known: Ledger, balance: int, transfers: int) -> l
     return []
 
 
-def _update(key: str, sign: str, amount: int, condition: str) -> dict[str, Any]:
+def _update(table: str, key: str, sign: str, amount: int, condition: str) -> dict[str, Any]:
     return {
         "Update": {
-            "TableName": TABLE,
+            "TableName": table,
             "Key": key_of(key),
             "UpdateExpression": f"SET balance = balance {sign} :x ADD transfers :one",
             "ConditionExpression": condition,

@@ -12,7 +12,6 @@ import shutil
 import signal
 import sys
 import tempfile
-from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
@@ -25,7 +24,7 @@ from rich.markup import escape
 
 from chaos import result as results
 from chaos import scenario as scenarios
-from chaos.faults.registry import CLASSES, type_name_of
+from chaos.faults.registry import descriptions
 from chaos.injection import FaultServiceClients
 from chaos.report.page import HEADLINES, status_of, summary
 from chaos.result import RunResult
@@ -36,7 +35,10 @@ from chaos.targets.base import Target
 from chaos.targets.compose import ComposeTarget
 from chaos.targets.local import LocalTarget
 from chaos.targets.regions import RegionsTarget
-from cli.chaos.progress import ChaosDisplay, check_table, move_table, total_table
+from chaos.targets.running import RunningTarget
+from chaos.traffic.base import Traffic
+from cli.chaos.choices import TARGETS, Choices
+from cli.chaos.progress import ChaosDisplay, check_table, move_table, show_longest_gap, total_table
 from cli.completion import completer_for
 from cli.console import PIPE_COLUMNS
 from cli.options import JsonOption
@@ -73,7 +75,7 @@ def list_scenarios(as_json: JsonOption = False) -> None:
     Example: trizone chaos list
     """
     built_in = [scenarios.load_file(scenarios.FOLDER / f"{name}.yaml") for name in scenarios.names()]
-    kinds = {type_name_of(kind): (kind.__doc__ or "").strip().splitlines()[0] for kind in CLASSES}
+    kinds = descriptions(with_aliases=as_json)
     if as_json:
         rows = [{"name": one.name, "seconds": one.seconds, "about": one.about} for one in built_in]
         typer.echo(json.dumps({"scenarios": rows, "faults": kinds}, indent=2))
@@ -89,60 +91,82 @@ def list_scenarios(as_json: JsonOption = False) -> None:
     out.print(faults)
 
 
+ScenarioArgument = Annotated[
+    str,
+    typer.Argument(
+        metavar="NAME|FILE",
+        help="Name of a built-in scenario, or path of a scenario file.",
+        autocompletion=completer_for(lambda _: scenarios.names()),
+    ),
+]
+ProgramArgument = Annotated[list[str] | None, typer.Argument(metavar="[-- COMMAND]", help="Application to test.")]
+SeedOption = Annotated[
+    int | None, typer.Option(min=0, help="Seed for fault times, victims and client operations (default: random).")
+]
+AgainstOption = Annotated[
+    str,
+    typer.Option(
+        help="Cluster to use: local (new processes), compose (new containers) or running (started by `trizone up`).",
+        autocompletion=completer_for(lambda _: TARGETS),
+    ),
+]
+DestructiveOption = Annotated[
+    bool, typer.Option("--allow-destructive", help="Allow faults that change the running cluster permanently.")
+]
+TablesOption = Annotated[
+    list[Path] | None, typer.Option(help="Seed file with COMMAND's tables, as for `trizone run`. Can be repeated.")
+]
+ReportOption = Annotated[
+    Path | None, typer.Option(help="Directory for the results (default: a new one in chaos-reports).")
+]
+SecureOption = Annotated[
+    bool, typer.Option("--secure", help="Start the cluster with TLS, access control and encryption at rest.")
+]
+
+
 @app.command()
 def run(
-    what: Annotated[
-        str,
-        typer.Argument(
-            metavar="NAME|FILE",
-            help="Name of a built-in scenario, or path of a scenario file.",
-            autocompletion=completer_for(lambda _: scenarios.names()),
-        ),
-    ],
-    seed: Annotated[
-        int | None,
-        typer.Option("--seed", min=0, help="Seed for fault times, victims and client operations (default: random)."),
-    ] = None,
-    against: Annotated[
-        str,
-        typer.Option(
-            "--against",
-            help="Type of cluster to start: local (processes) or compose (containers).",
-            autocompletion=completer_for(lambda _: _targets()),
-        ),
-    ] = "local",
-    report: Annotated[
-        Path | None, typer.Option("--report", help="Directory for the results (default: a new one in chaos-reports).")
-    ] = None,
-    secure: Annotated[
-        bool, typer.Option("--secure", help="Start the cluster with TLS, access control and encryption at rest.")
-    ] = False,
+    what: ScenarioArgument,
+    program: ProgramArgument = None,
+    seed: SeedOption = None,
+    against: AgainstOption = "local",
+    data: Annotated[Path | None, typer.Option(help="Data directory of the running cluster.")] = None,
+    allow_destructive: DestructiveOption = False,
+    tables: TablesOption = None,
+    load: Annotated[str | None, typer.Option(metavar="NAME|FILE", help="Add a workload of `trizone load`.")] = None,
+    report: ReportOption = None,
+    secure: SecureOption = False,
     keep: Annotated[bool, typer.Option("--keep", help="Keep the cluster's settings and logs after the run.")] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print result.json instead of tables.")] = False,
 ) -> None:
-    """Start a temporary cluster, inject a scenario's faults and check the results that clients get.
+    """Inject a scenario's faults into a cluster, by default a temporary one, and check the results that clients get.
 
     Example: trizone chaos run kill-leader
     Example: trizone chaos run kill-leader --seed 7    repeat an earlier run
     Example: trizone chaos run my-own.yaml --report /tmp/mine
+    Example: trizone chaos run kill-leader --tables app.yaml -- npm test
+    Example: trizone chaos run kill-leader --against running --load ycsb-a
     """
     scenario = _scenario(what)
     chosen = seed if seed is not None else random.SystemRandom().randrange(SEED_MAX)
-    make = _targets(secure=secure).get(against)
-    if make is None:
-        raise unknown_choice(f"unknown target {against!r}", against, _targets())
+    choices = Choices(what, chosen, against, data, allow_destructive, secure, keep, load, tables or (), program or ())
+    choices.validate(scenario)
     _require_supported_target(scenario, what, against)
-    scenario = _with_security(scenario, what, against, secure=secure)
+    if program:
+        # Routers keep a request log only with fault injection.
+        injection = {"fault_injection": {"enabled": True}}
+        scenario = scenario.model_copy(update={"settings": scenario.settings | injection})
     moment = datetime.now(UTC).strftime("%Y%m%d-%H%M%S")
     folder = report or REPORTS / f"{scenario.name}-{chosen}-{moment}"
-    _make_folder(folder)
-    elsewhere = f" --against {against}" if against != LocalTarget.kind else ""
-    command = f"{TRIZONE} chaos run {shlex.quote(what)} --seed {chosen}{elsewhere}{' --secure' if secure else ''}"
+    scenario = _with_security(scenario, what, against, secure=secure)
     work = Path(tempfile.mkdtemp(prefix="trizone-chaos-"))
     try:
-        found = run_with_display(scenario, chosen, make(work, scenario), folder, command, quiet=as_json)
+        target = _target(work, scenario, choices)
+        traffic = choices.traffic(scenario, target, folder, _note)
+        _make_folder(folder)
+        found = run_with_display(scenario, choices, target, traffic, folder, quiet=as_json)
     except KeyboardInterrupt:
-        _show_interrupted(folder)
+        _show_interrupted(folder, err if as_json else out)
         raise typer.Exit(EXIT_INTERRUPTED) from None
     finally:
         if not keep:
@@ -186,14 +210,25 @@ def show_report(
 
 
 def run_with_display(
-    scenario: Scenario, seed: int, target: Target, folder: Path, command: str, *, quiet: bool = False
+    scenario: Scenario, choices: Choices, target: Target, traffic: Traffic | None, folder: Path, *, quiet: bool
 ) -> RunResult:
     raise_open_files(OPEN_FILES_WANTED)
     progress = ChaosDisplay(out, quiet=quiet)
     rules = FaultServiceClients(target) if scenario.needs_injection else None
-    one = Run(scenario, seed, target, folder, command=command, rules=rules, on_event=progress.event)
+    on_started = partial(_show_consoles, err if quiet else out)
+    one = Run(
+        scenario,
+        choices.seed,
+        target,
+        folder,
+        command=choices.command,
+        rules=rules,
+        on_event=progress.event,
+        on_started=on_started,
+        traffic=traffic,
+    )
     if not quiet:
-        out.print(f"[bold]{scenario.name}[/], seed {seed}: {escape(scenario.about)}", soft_wrap=True)
+        out.print(f"[bold]{scenario.name}[/], seed {choices.seed}: {escape(scenario.about)}", soft_wrap=True)
     progress.watch(one.live)
     # These signals end a run as Ctrl-C does: all faults are healed and all processes are stopped first.
     previous = {number: signal.signal(number, interrupt) for number in (signal.SIGTERM, signal.SIGHUP)}
@@ -205,6 +240,14 @@ def run_with_display(
         progress.end()
 
 
+def _show_consoles(console: Console, target: Target) -> None:
+    """Print every router's console, because a fault may kill any one of them."""
+    settings = target.roster.settings
+    console.print(f"console   {escape(' or '.join(map(settings.console_of, settings.routers)))}", soft_wrap=True)
+    if isinstance(target, LocalTarget):
+        console.print(f"data      {escape(str(target.data))}", soft_wrap=True)
+
+
 def _show(found: RunResult, folder: Path) -> None:
     if found.moves:
         out.print(move_table(found))
@@ -212,31 +255,35 @@ def _show(found: RunResult, folder: Path) -> None:
     out.print(total_table(found))
     for text, count in sorted(found.errors.items(), key=lambda entry: -entry[1])[:8]:
         out.print(f"  {count:6} {escape(text)}")
+    show_longest_gap(out, found)
     if found.broke:
         out.print(f"[red]aborted[/]: {escape(found.broke)}", soft_wrap=True)
     status = status_of(found)
     out.print(f"[bold {STATUS_COLOURS.get(status, 'yellow')}]{HEADLINES[status]}[/]")
     for subject, verdict, explanation in summary(found):
         out.print(f"  {subject:<12} {verdict}{': ' if explanation else ''}{escape(explanation)}", soft_wrap=True)
-    _show_added_nodes(found)
+    _show_added_nodes(found, out)
     out.print(f"result    {folder / RunFolder.RESULT}", soft_wrap=True)
     if (folder / RunFolder.REPORT).exists():
         out.print(f"report    {folder / RunFolder.REPORT}", soft_wrap=True)
+    if found.traffic_file:
+        out.print(f"output    {folder / found.traffic_file}", soft_wrap=True)
     out.print(f"seed      {found.seed}")
-    out.print(f"rerun     {found.command}", soft_wrap=True)
+    out.print(f"rerun     {found.command}", markup=False, emoji=False, soft_wrap=True)
 
 
-def _show_interrupted(folder: Path) -> None:
-    out.print(f"interrupted; partial results are in {folder}")
+def _show_interrupted(folder: Path, console: Console) -> None:
+    console.print(f"interrupted; partial results are in {folder}")
     # There is no result if the run was interrupted before it began.
     with suppress(OSError, ResultUnreadable):
-        _show_added_nodes(results.load(folder / RunFolder.RESULT))
+        _show_added_nodes(results.load(folder / RunFolder.RESULT), console)
 
 
-def _show_added_nodes(found: RunResult) -> None:
+def _show_added_nodes(found: RunResult, console: Console) -> None:
     if found.added_nodes:
         nodes = ", ".join(f"{node} in {az}" for node, az in found.added_nodes.items())
-        out.print(f"added     {escape(nodes)} (in the run's temporary cluster)", soft_wrap=True)
+        where = "your" if found.cluster.against == RunningTarget.kind else "the run's temporary"
+        console.print(f"added     {escape(nodes)} (in {where} cluster)", soft_wrap=True)
 
 
 def _scenario(what: str) -> Scenario:
@@ -254,12 +301,12 @@ def _scenario(what: str) -> Scenario:
 
 
 def _require_supported_target(scenario: Scenario, what: str, against: str) -> None:
-    if scenario.needs_containers and against == LocalTarget.kind:
+    if scenario.needs_containers and against != ComposeTarget.kind:
         hint = f"{TRIZONE} chaos run {shlex.quote(what)} --against {ComposeTarget.kind}"
         raise CommandError(
             "this scenario requires containers because it disconnects networks", hint=hint, exit_code=EXIT_USAGE
         )
-    if scenario.needs_local and against != LocalTarget.kind:
+    if scenario.needs_local and against == ComposeTarget.kind:
         hint = f"{TRIZONE} chaos run {shlex.quote(what)}"
         reason = "this scenario requires local processes because it accesses their files"
         if scenario.workload.regions is not None:
@@ -272,7 +319,7 @@ def _require_supported_target(scenario: Scenario, what: str, against: str) -> No
 def _with_security(scenario: Scenario, what: str, against: str, *, secure: bool) -> Scenario:
     """Apply `--secure` to the scenario. Raises CommandError if the target cannot be secured."""
     security = scenario.settings.get("security") or {}
-    if against != LocalTarget.kind and (secure or security.get("access_file") or security.get("certificates")):
+    if against == ComposeTarget.kind and (secure or security.get("access_file") or security.get("certificates")):
         hint = f"{TRIZONE} chaos run {shlex.quote(what)} --secure"
         raise CommandError("runs with TLS or access control require local processes", hint=hint, exit_code=EXIT_USAGE)
     if secure:
@@ -293,21 +340,17 @@ def _make_folder(folder: Path) -> None:
         ) from error
 
 
-def _targets(*, secure: bool = False) -> dict[str, Callable[[Path, Scenario], Target]]:
-    """Return a factory for each value of --against."""
-    return {
-        LocalTarget.kind: partial(_local_target, secure=secure),
-        ComposeTarget.kind: lambda folder, scenario: ComposeTarget(folder, settings=settings_of(scenario), say=_note),
-    }
-
-
-def _local_target(folder: Path, scenario: Scenario, *, secure: bool = False) -> Target:
+def _target(folder: Path, scenario: Scenario, choices: Choices) -> Target:
+    if choices.against == RunningTarget.kind:
+        return RunningTarget(choices.cluster)
+    if choices.against == ComposeTarget.kind:
+        return ComposeTarget(folder, settings=settings_of(scenario), say=_note)
     # The cluster is temporary, so it must neither create nor rotate the user's root key.
     security = {**(scenario.settings.get("security") or {}), "root_key_file": str(folder.resolve() / "root.key")}
     settings = settings_of(scenario) | {"security": security}
     if scenario.workload.regions is not None:
-        return RegionsTarget(folder, scenario.workload.regions.names, settings=settings, secure=secure)
-    return LocalTarget(folder, settings=settings, secure=secure)
+        return RegionsTarget(folder, scenario.workload.regions.names, settings=settings, secure=choices.secure)
+    return LocalTarget(folder, settings=settings, secure=choices.secure)
 
 
 def _note(text: str) -> None:

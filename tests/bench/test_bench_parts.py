@@ -28,7 +28,7 @@ from bench_requests import (
 )
 from run import heading, parse, row, shares
 
-from chaos.clients.registers import partition_of_key
+from chaos.clients.placement import partition_of_key
 from dynamo.keys import KeyAttribute, KeySchema
 from dynamo.values import canonical_item, item_size
 from local.base.errors import CommandError

@@ -11,8 +11,7 @@ from in_process_cli import run_trizone
 
 from chaos import result as results
 from chaos import scenario
-from chaos.clients.placement import find_partition
-from chaos.clients.registers import keys_for_partitions
+from chaos.clients.placement import find_partition, keys_for_partitions
 from runtime import root_key
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster, processes_below

@@ -15,8 +15,9 @@ from contextlib import contextmanager
 
 import pytest
 from in_process_cli import run_on
+from register_load import RegisterLoad, RegisterReport
 
-from chaos.clients.registers import RegisterLoad, RegisterReport, keys_for_partitions
+from chaos.clients.placement import keys_for_partitions
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.http import request_bytes

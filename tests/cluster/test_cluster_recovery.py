@@ -17,8 +17,9 @@ from pathlib import Path
 import psutil
 import pytest
 from in_process_cli import run_on
+from register_load import FAILURES_ALLOWED
 
-from chaos.clients.registers import FAILURES_ALLOWED, keys_for_partitions
+from chaos.clients.placement import keys_for_partitions
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.http import Answer

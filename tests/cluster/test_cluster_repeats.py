@@ -13,7 +13,7 @@ from urllib.request import urlopen
 
 import pytest
 
-from chaos.clients.registers import keys_for_partitions
+from chaos.clients.placement import keys_for_partitions
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.http import ConnectionLost

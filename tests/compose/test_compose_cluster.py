@@ -9,8 +9,9 @@ from itertools import count
 from pathlib import Path
 
 import pytest
+from register_load import RegisterLoad
 
-from chaos.clients.registers import RegisterLoad, keys_for_partitions
+from chaos.clients.placement import keys_for_partitions
 from chaos.targets.base import ProcessExit, TargetError
 from chaos.targets.compose import ComposeTarget
 from deploy.docker import docker

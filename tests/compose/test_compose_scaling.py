@@ -11,8 +11,9 @@ from pathlib import Path
 
 import grpc
 import pytest
+from register_load import RegisterLoad
 
-from chaos.clients.registers import RegisterLoad, keys_for_partitions
+from chaos.clients.placement import keys_for_partitions
 from deploy.docker import docker
 from deploy.image import ensure_image
 from deploy.project import EXTRA_SERVICES, SCALE_TIMEOUT_S, SETTINGS_FILE, Ports, Project

@@ -12,44 +12,17 @@ import json
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from itertools import pairwise
 
-from dynamo.keys import KeyAttribute, KeySchema, partition_hash
 from testbed.harness.http import Answer, ConnectionLost, HttpConnection
-from topology.base.ring import PartitionRing, initial_boundaries
 
 RECONNECT_PAUSE_S = 0.05
 THREAD_END_TIMEOUT_S = 30.0
 # The (HTTP status, error code) pairs that an unavailable cluster may return.
 FAILURES_ALLOWED = frozenset({(500, "InternalServerError"), (503, "ServiceUnavailable")})
-
-
-def partition_of_key(text: str, partitions: int) -> int:
-    key = KeySchema(KeyAttribute("pk", "S"), None).item_key_of_key({"pk": {"S": text}})
-    return PartitionRing(initial_boundaries(partitions), range(1, partitions + 1)).locate(partition_hash(key))
-
-
-def keys_for_partitions(
-    partitions: int, each: int, prefix: str = "key", locate: Callable[[str], int] | None = None
-) -> dict[str, int]:
-    """Generate `each` keys with the given prefix for every partition, and map each key to its partition.
-
-    `locate` returns the partition of a key. Pass it for a table that does not use the public hash.
-    """
-    found: dict[str, int] = {}
-    left = dict.fromkeys(range(1, partitions + 1), each)
-    number = 0
-    while any(left.values()):
-        key = f"{prefix}-{number}"
-        number += 1
-        partition = locate(key) if locate else partition_of_key(key, partitions)
-        if left[partition]:
-            left[partition] -= 1
-            found[key] = partition
-    return found
 
 
 @dataclass(slots=True)

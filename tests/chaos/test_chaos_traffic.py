@@ -1,0 +1,150 @@
+"""`trizone chaos run` with an application, with a load test, and on a cluster that is already running."""
+
+from __future__ import annotations
+
+import json
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import Any
+
+import psutil
+import pytest
+
+from chaos.saved import LOG_BYTES_MAX
+from local.base.processes import identify, module_command
+from testbed.harness.clients import make_table
+from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
+
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.timeout(240),
+    pytest.mark.rotating("chaos", "cli/chaos", "examples/orders", separate=True),
+]
+
+EXAMPLE = Path(__file__).parents[2] / "examples" / "orders"
+TABLES = ("--tables", EXAMPLE / "template.yaml")
+ORDERS = (sys.executable, EXAMPLE / "orders.py")
+SCENARIO = """\
+name: short
+about: A few faults, and little traffic.
+seconds: 2
+workload: {probes: {writes: 2, reads: 2, eventual: 2}, tables: {step_ms: 600000}}
+faults: [%s]
+"""
+LONG_FAULTS = "{fault: kill, victim: n1, at: 0, for: 200}, {fault: pause, victim: n2, at: 0.1, for: 200}"
+ONE_REQUEST = "import boto3; boto3.client('dynamodb').list_tables()"
+USERS_TABLES = ["changing-0", "chaos"]
+
+
+@contextmanager
+def started(directory: Path, faults: str | None, *arguments: object) -> Iterator[subprocess.Popen[str]]:
+    """Start a run of SCENARIO with `faults`. If that is None, the first argument names the scenario."""
+    if faults is not None:
+        (directory / "short.yaml").write_text(SCENARIO % faults)
+        arguments = (directory / "short.yaml", *arguments)
+    command = module_command("chaos", "run", "--json", "--report", str(directory), *map(str, arguments))
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def result_of(directory: Path, faults: str | None, *arguments: object) -> dict[str, Any]:
+    with started(directory, faults, *arguments) as process:
+        output, errors = process.communicate()
+    assert [line.split()[0] for line in errors.splitlines()] == ["console", "data"], errors
+    result = json.loads(output)
+    assert process.returncode == (0 if result["passed"] else 1)
+    return result
+
+
+def failed_checks(result: dict[str, Any]) -> list[str]:
+    return [verdict["name"] for verdict in result["verdicts"] if not verdict["held"]]
+
+
+def successes(result: dict[str, Any], kind: str) -> int:
+    return sum(sample["ok"] for sample in result["samples"] if sample["kind"] == kind)
+
+
+def test_example_survives_the_loss_of_an_az_with_retries(tmp_path: Path) -> None:
+    # This is the first fault of az-lost-and-back, shortened.
+    fault = "{fault: kill, victim: az of leader of partition 3, at: 0, for: 1}"
+    result = result_of(tmp_path, fault, *TABLES, "--", *ORDERS, 8)
+    # A busy machine may take longer to restart the AZ than the application runs.
+    assert failed_checks(result) in ([], ["schedule completed"])
+    assert (result["broke"], len(result["faults"])) == ("", 1)
+    assert (tmp_path / result["traffic_file"]).read_text().startswith("placed ")
+    assert successes(result, "application") > 0
+
+
+def test_example_fails_on_the_loss_of_an_az_without_retries(tmp_path: Path) -> None:
+    result = result_of(tmp_path, None, "az-lost-and-back", *TABLES, "--", "env", "AWS_MAX_ATTEMPTS=1", *ORDERS)
+    assert "application" in failed_checks(result)
+    assert result["faults"]
+    assert "botocore." in (tmp_path / result["traffic_file"]).read_text()
+    assert "logs/n1.log" in result["logs"]
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
+    settings = {"fault_injection": {"enabled": True}, "partitions": {"count": 2}}
+    with closing(LocalCluster(tmp_path_factory.mktemp("running"), routers=2, overrides=settings)) as cluster:
+        cluster.start()
+        for table in USERS_TABLES:
+            make_table(cluster.dynamodb(), table)
+        yield cluster
+
+
+@pytest.fixture
+def running(cluster: LocalCluster) -> Iterator[tuple[object, ...]]:
+    """The options that select the cluster. Afterwards, it must be healthy and have only its own, empty tables."""
+    yield "--against", "running", "--data", cluster.data
+    cluster.wait_whole(timeout_s=60)
+    client = cluster.dynamodb(retries=True)
+    wait_until(lambda: client.list_tables()["TableNames"] == USERS_TABLES, timeout_s=30, what="the tables are deleted")
+    assert [client.scan(TableName=table)["Count"] for table in USERS_TABLES] == [0, 0]
+
+
+def test_load_is_sampled_on_the_running_cluster(running: tuple[object, ...], tmp_path: Path) -> None:
+    workload = tmp_path / "small.yaml"
+    workload.write_text("name: small\nabout: Reads a few items.\nrecords: 20\noperations: {read: 1}\n")
+    result = result_of(tmp_path, "{fault: kill, victim: n1, at: 0, for: 0.1}", *running, "--load", workload)
+    assert result["passed"], result
+    assert successes(result, "load") > 0
+    assert (tmp_path / result["traffic_file"]).exists()
+
+
+def test_run_does_not_pass_if_the_command_ends_early(running: tuple[object, ...], tmp_path: Path) -> None:
+    code = f"print('x' * {LOG_BYTES_MAX}, 'end'); {ONE_REQUEST}"
+    result = result_of(tmp_path, LONG_FAULTS, *running, "--", sys.executable, "-c", code)
+    assert (result["passed"], failed_checks(result)) == (False, ["schedule completed"])
+    assert successes(result, "application") == 1
+    output = (tmp_path / result["traffic_file"]).read_text()
+    assert (len(output), output[-4:]) == (LOG_BYTES_MAX, "end\n")
+
+
+def test_seed_that_names_an_existing_table_is_refused(running: tuple[object, ...], tmp_path: Path) -> None:
+    seed = tmp_path / "template.yaml"
+    seed.write_text((EXAMPLE / "template.yaml").read_text().replace("orders", "chaos"))
+    assert "table chaos already exists" in result_of(tmp_path, "", *running, "--tables", seed, "--", "true")["broke"]
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL], ids=["SIGTERM", "SIGKILL"])
+def test_signal_ends_the_command_and_restores_the_cluster(
+    number: int, cluster: LocalCluster, running: tuple[object, ...], tmp_path: Path
+) -> None:
+    pid_file = tmp_path / "pid"
+    script = 'sleep 200 & echo $! > "$0"; "$1" -c "$2"; wait'
+    command = "sh", "-c", script, pid_file, sys.executable, ONE_REQUEST
+    with started(tmp_path, LONG_FAULTS, *running, *TABLES, "--", *command) as process:
+        victim = psutil.Process(cluster.pid("n2"))
+        wait_until(lambda: victim.status() == psutil.STATUS_STOPPED, timeout_s=90, what="n2 is paused")
+        process.send_signal(number)
+        assert process.communicate()[0] == ""
+    wait_until(lambda: not identify("child", int(pid_file.read_text())), timeout_s=30, what="the child has exited")
