@@ -1,18 +1,12 @@
-"""Polls the nodes for a partition's replicas, logs and Raft events, for the console's page of that partition.
-
-Invariants: the nodes are polled only on request, and for each partition at most once per REPORT_CACHE_S. Requests for
-different partitions do not wait for each other, so a paused node delays a response by about one timeout.
-"""
+"""Polls the nodes for a partition's replicas, logs and Raft events, but only when the console requests them."""
 
 from __future__ import annotations
 
 import copy
-import math
 import threading
 from collections.abc import Callable, Mapping
 from functools import lru_cache
 from http import HTTPStatus
-from typing import Final
 
 import orjson
 
@@ -26,17 +20,17 @@ from wire.channels import Channels
 from wire.raft_reports import fetch_raft
 from wire.tls import Certificates
 
-REPORT_CACHE_S: Final = 0.25
+REPORT_CACHE_S = 0.25
 # The newest EVENTS_MAX events are kept for each of the HISTORIES_MAX partitions that were requested most recently.
-EVENTS_MAX: Final = 300
-HISTORIES_MAX: Final = 64
+EVENTS_MAX = 300
+HISTORIES_MAX = 64
 
 
 class _Watch:
     def __init__(self, partition: int) -> None:
         self.lock = threading.Lock()
         self.history = RaftHistory([partition], EVENTS_MAX)
-        self.report, self.fetched_s = b"", -math.inf
+        self.report, self.fetched_s = b"", 0.0
 
 
 class RaftReports:
@@ -59,8 +53,9 @@ class RaftReports:
         with self._lock:
             self._channels.set_addresses(addresses)
             channels, watch = copy.copy(self._channels), self._watch_of(number)
+        # With a lock per partition, the timeouts of a paused node do not add up across pages.
         with watch.lock:
-            if self._now_s() - watch.fetched_s >= REPORT_CACHE_S:
+            if not watch.report or self._now_s() - watch.fetched_s >= REPORT_CACHE_S:
                 replies = fetch_raft(channels, self._cluster_id, limits.SILENT_AFTER_S, watch.history.request_for)
                 for reply in replies.values():
                     watch.history.add(reply)

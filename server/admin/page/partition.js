@@ -13,7 +13,7 @@ export class PartitionView {
     // The Cluster view's list of events is hidden, so this page shows the errors of its own buttons.
     const errors = { add: ({ kind, text }) => setText(byId("partition-refusal"), kind === "bad" ? text : "") };
     // Routers still reach the leader, so it appends writes that it cannot commit.
-    byId("partition-isolate").onclick = () => faults.press({ fault: "isolate", victim: this.leader, only: "nodes" }, errors);
+    byId("partition-isolate").onclick = () => faults.press({ fault: "isolate", victim: this.partition.leader, only: "nodes" }, errors);
     byId("partition-heal").onclick = () => faults.press({ action: "heal-all" }, errors);
     byId("partition-load").onclick = () => load.toggle(errors);
     byId("partition-choice").onchange = (event) => (location.hash = `#partition/${event.target.value}`);
@@ -28,16 +28,16 @@ export class PartitionView {
   update(snapshot) {
     this.snapshot = snapshot;
     if (this.root.hidden) return;
-    const partition = snapshot.partitions.find(({ id }) => String(id) === this.id);
+    this.partition = snapshot.partitions.find(({ id }) => String(id) === this.id);
     const choice = byId("partition-choice");
     replaceIfChanged(choice, options(snapshot.partitions.map(({ id }) => id), partitionName));
     if (choice.value !== this.id) choice.value = this.id;
-    this.leader = partition?.leader;
-    byId("partition-isolate").disabled = !this.leader;
+    byId("partition-hint").hidden = !snapshot.fault_injection || snapshot.faults.length > 0 || !this.partition?.id;
+    byId("partition-isolate").disabled = !this.partition?.leader;
     byId("partition-isolate").hidden = byId("partition-heal").hidden = !snapshot.fault_injection;
     setText(byId("partition-load"), byId("load").textContent);
-    setText(byId("partition-faults"), snapshot.faults.join("\n"));
-    if (partition) this.pending ??= this.poll(this.id).finally(() => (this.pending = null));
+    setText(byId("partition-faults"), snapshot.faults.join("; "));
+    if (this.partition) this.pending ??= this.poll(this.id).finally(() => (this.pending = null));
     else setText(byId("partition-trouble"), `Partition ${this.id} does not exist in this cluster. Choose one from the list.`);
   }
 
@@ -47,8 +47,7 @@ export class PartitionView {
     setText(byId("partition-trouble"), report.error ? failureText(report.error) : "");
     if (report.error) return;
     byId("partition-report").hidden = false;
-    const heads = report.replicas.map((replica) => replicaHead(replica, this.snapshot.nodes.find((node) => node.id === replica.node)?.az));
-    replaceIfChanged(byId("partition-replicas"), [h("th", { scope: "col" }, "Index"), ...heads]);
+    replaceIfChanged(byId("partition-replicas"), [h("th", { scope: "col" }, "Index"), ...report.replicas.map((replica) => replicaHead(replica, this.snapshot.nodes))]);
     replaceIfChanged(byId("partition-log"), report.log.map((row) => logRow(row, report.replicas)));
     replaceIfChanged(byId("partition-incidents"), report.incidents.map(incident).reverse());
   }
@@ -56,12 +55,11 @@ export class PartitionView {
 
 // Keeps the user's selection, and an open drop-down list, while nothing changes.
 function replaceIfChanged(parent, children) {
-  const isSame = children.length === parent.children.length && children.every((child, at) => child.isEqualNode(parent.children[at]));
-  if (!isSame) parent.replaceChildren(...children);
+  if (children.length !== parent.children.length || children.some((child, at) => !child.isEqualNode(parent.children[at]))) parent.replaceChildren(...children);
 }
 
-const replicaHead = ({ node, problem, role, term, voted_for: vote }, az) => h("th", { scope: "col", "data-node": node, "data-role": role ?? "unknown" },
-  h("p", {}, h("strong", {}, node), " ", h("span", { class: "more" }, az)),
+const replicaHead = ({ node, problem, role, term, voted_for: vote }, nodes) => h("th", { scope: "col", "data-node": node, "data-role": role ?? "unknown" },
+  h("p", {}, h("strong", {}, node), " ", h("span", { class: "more" }, nodes.find(({ id }) => id === node)?.az)),
   h("p", {}, problem ?? [h("b", {}, role), ` in term ${term}`]),
   !problem && h("p", { class: "more" }, vote ? `voted for ${vote}` : "has not voted"));
 
@@ -76,7 +74,7 @@ function logRow({ first, last, cells }, replicas) {
 
 function incident(lines) {
   const won = lines.findLast(({ kind }) => kind === "elected");
-  const cause = lines.find(({ kind, at_s: atS }) => ["leader_lost", "transfer"].includes(kind) && atS <= won?.at_s);
+  const cause = lines.findLast(({ kind, at_s: atS }) => ["leader_lost", "transfer"].includes(kind) && atS <= won?.at_s);
   const time = (atMs) => h("time", {}, `${when(atMs)}.${String(atMs % 1000).padStart(3, "0")}`);
   return h("li", { class: won && `won ${termClass(won.term)}` },
     won && h("header", {}, h("h3", {}, `${won.node} won the election for term ${won.term}`), cause && h("p", {}, `Cause: ${cause.text}`)),

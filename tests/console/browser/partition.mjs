@@ -9,7 +9,7 @@ const press = (name) => page.getByRole("button", { name, exact: true }).click();
 const sentences = (hasText) => view.locator("[data-kind]", { hasText });
 const entries = (node, state) => view.locator(`td[data-node="${node}"] .${state}`);
 const numberIn = (text) => Number(/[\d,]+/.exec(text)[0].replaceAll(",", ""));
-let isolated;
+let isolated, index, term;
 
 async function openByKeyboard() {
   page.setDefaultTimeout(60_000);
@@ -23,7 +23,7 @@ async function openByKeyboard() {
 
 async function waitForCommitsOnAllReplicas() {
   const known = numberIn(await view.locator(".commit").last().innerText());
-  await page.waitForFunction((index) => [...document.querySelectorAll(".commit")].filter((mark) => Number(mark.textContent.replace(/\D/g, "")) > index).length === 3, known + 50);
+  await page.waitForFunction((minimum) => [...document.querySelectorAll(".commit")].filter((mark) => Number(mark.textContent.replace(/\D/g, "")) > minimum).length === 3, known + 50);
 }
 
 // Returns whether the old leader has conflicting entries. On a busy machine, it may step down before a write reaches it.
@@ -43,40 +43,37 @@ async function isolateTheLeader() {
     assert.ok(attempt < ISOLATIONS_MAX, "an isolated leader never had conflicting entries");
     await press("Heal all");
   }
+  index = numberIn(await view.locator(`tr:has([data-node="${isolated}"] .conflicting) th`).first().evaluate((cell) => cell.firstChild.data));
+  term = numberIn(await entries(isolated, "conflicting").first().innerText());
   const election = view.locator(".won", { hasText: new RegExp(`Cause: n\\d (heard nothing from|lost its connection to) the leader, ${isolated}`) }).first();
-  assert.match(await election.innerText(), /asked for pre-votes[^]*voted for[^]*became the leader of term/);
+  await election.filter({ hasText: /asked for pre-votes.*voted for.*became the leader of term/ }).waitFor();
   await sentences(`${isolated} stepped down, because`).first().waitFor();
+  await page.setViewportSize({ width: 1360, height: 800 });
   await shot("console_partition");
   await press("Stop load");
   await audit("a partition with conflicting entries");
   await page.emulateMedia({ colorScheme: "dark" });
   await page.setViewportSize({ width: 390, height: 840 });
-  await shot("partition_narrow", { fullPage: true });
   await audit("a partition in a dark, narrow window");
   assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth));
   await page.setViewportSize({ width: 1280, height: 840 });
 }
 
 async function heal() {
-  const index = numberIn(await view.locator(`tr:has([data-node="${isolated}"] .conflicting) th`).first().innerText());
-  const term = numberIn(await entries(isolated, "conflicting").first().innerText());
   await press("Heal all");
   await sentences(new RegExp(`${isolated} removed [\\d,]+ uncommitted entr(y|ies) of term ${term},`)).waitFor();
   const row = view.locator("tbody tr", { hasText: new RegExp(`^${index.toLocaleString("en")}[^\\d,]`) });
   assert.ok(numberIn(await row.locator(`[data-node="${isolated}"] .committed`).innerText()) > term);
   assert.equal(await entries(isolated, "conflicting").count(), 0);
-  await shot("partition_healed");
 }
 
 async function killTheOldLeader() {
   await page.getByRole("link", { name: "All partitions" }).click();
   await page.getByRole("group", { name: `Faults for ${isolated}` }).getByRole("button", { name: "Kill" }).click();
-  await shot("partition_links");
   await page.locator('#map [data-partition="2"]').click();
   await view.locator(`th[data-node="${isolated}"]`, { hasText: "no connection" }).waitFor();
   await page.reload();
   await sentences(`${isolated} removed`).first().waitFor();
-  await shot("partition_killed");
 }
 
 async function openOtherPartitions() {
@@ -87,7 +84,7 @@ async function openOtherPartitions() {
   await view.getByRole("table").waitFor();
   assert.equal(page.url(), `${url}#partition/0`);
   await page.getByRole("link", { name: "All partitions" }).click();
-  await page.getByRole("link", { name: /took over partition 2\b/ }).first().click();
+  await page.locator('#events a[href="#partition/2"]', { hasText: "took over" }).first().click();
   await sentences(`${isolated} removed`).first().waitFor();
 }
 
