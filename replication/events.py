@@ -12,7 +12,7 @@ from typing import Final, Literal
 
 EVENTS_MAX: Final = 128
 # After this long without a repeat, the same sentence describes a new incident.
-_REPEAT_WITHIN_S: Final = 5.0
+_REPEAT_WITHIN_S: Final = 15.0
 
 EventKind = Literal[
     "started",
@@ -23,6 +23,7 @@ EventKind = Literal[
     "following",
     "stepped_down",
     "transfer",
+    "declined",
     "truncated",
     "snapshot",
     "membership",

@@ -224,6 +224,8 @@ class NodeHost:
         elif kind is Kind.HEARTBEAT and group.follower.has_dropped_chunk and self._admit_snapshot():
             group.follower.restart_snapshot(sender)
         elif message.is_optional and self.has_slow_disk and self.hung_operation is None:
+            text = f"declined to take over from {sender}, because its own disk is slow"
+            group.engine.events.record_attempt("declined", text)
             return  # a refusal would also rule this node out for necessary transfers
         group.receive(sender, message)
         if group.wants_tick_after(kind):

@@ -138,7 +138,7 @@ class Election:
         return "it is shutting down" if self.may_lead and not self._accepts_transfer else "it has not caught up"
 
     def _refuse_transfer(self, leader: str, term: int, *, responds: bool) -> None:
-        self._events.record_attempt("transfer", f"declined to take over from {leader}, because {self._obstacle()}")
+        self._events.record_attempt("declined", f"declined to take over from {leader}, because {self._obstacle()}")
         if responds:
             self._members.send(leader, Message(Kind.TIMEOUT_NOW_REFUSED, term))
 
