@@ -22,6 +22,7 @@ from chaos.scenario import WorkloadSpec
 from chaos.targets.base import Target, TargetError
 from chaos.targets.local import LocalTarget
 from chaos.targets.regions import regions_of
+from chaos.targets.running import RunningTarget
 from chaos.workloads.agreement import replicas_agree
 from chaos.workloads.backups import Backups
 from chaos.workloads.bank import Bank
@@ -66,6 +67,11 @@ class WorkloadRunner:
         self._sessions: list[Session] = []
         self._workloads: list[Workload] = []
         self._running: Any = None
+
+    @property
+    def skips_agreement(self) -> bool:
+        """Whether the user's cluster has all routers in one AZ, so that reads reach only one replica."""
+        return isinstance(self._target, RunningTarget) and len({pool.az for pool in self._sessions[0].pools}) == 1
 
     def setup(self) -> None:
         """Create the table and set up the workloads. Raises TargetError."""
@@ -165,7 +171,7 @@ class WorkloadRunner:
         for workload in self._workloads:
             found += await workload.check()
         # With several regions, each has one router and so reads one replica. `Regions` compares the regions instead.
-        if self._spec.regions is None:
+        if self._spec.regions is None and not self.skips_agreement:
             roster = self._target.roster
             # A node that holds no data partition cannot serve a read.
             holders = {node for partition in roster.layout.partitions if partition.id for node in partition.replicas}

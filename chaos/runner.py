@@ -23,7 +23,7 @@ from chaos.arena import RunArena
 from chaos.clients.log import ClientLog
 from chaos.clients.session import TABLE
 from chaos.executor import Executor
-from chaos.faults.base import FaultServices
+from chaos.injection import FaultServiceClients
 from chaos.load import WorkloadRunner
 from chaos.locks import LockWatch
 from chaos.monitor import Monitor
@@ -82,7 +82,7 @@ class Run:
         folder: Path,
         *,
         command: str,
-        rules: FaultServices | None = None,
+        rules: FaultServiceClients | None = None,
         on_event: Callable[[Event], None] = lambda _event: None,
         on_started: Callable[[Target], None] = lambda _target: None,
         traffic: Traffic | None = None,
@@ -157,8 +157,6 @@ class Run:
             target.claim_tables(DEFAULT_REGION, f"{self._table}*")
         self._load = WorkloadRunner(target, self._scenario.workload, self._seed, self._log, self._table)
         self._load.setup()
-        for fault in self._scenario.faults:
-            fault.prepare(self._arena)
         self._monitor = self.live.monitor = Monitor(target, self._arena.emit)
         self._monitor.start()
         if self._scenario.workload.transfers is not None:
@@ -178,6 +176,8 @@ class Run:
         self.live.phase = "faults healed; waiting for all replicas to catch up"
         self._await_converged()
         if self._traffic is not None:
+            if not isinstance(self._traffic, Application):
+                self._traffic.stop()
             self._await(self._traffic.has_ended, f"the {self._traffic.kind} to end")
             self._verdicts.insert(0, self._traffic.verdict())
         healed_s = max((span.ended_s for span in self._executor.spans()), default=0.0)
@@ -191,6 +191,8 @@ class Run:
         self.live.phase = "checking the client history"
         target.wait_healthy(HEALTHY_TIMEOUT_S)
         self._collect_exits()
+        if self._load.skips_agreement:
+            self._arena.emit("note", "the replicas' items are not compared, because that needs routers in two AZs")
         self._verdicts += self._load.check()
         self._verdicts += [
             *verdicts.of_history(self._log.calls, self._log.totals),
@@ -282,7 +284,8 @@ class Run:
             if not (is_due and ended.name in self._arena.uncounted_exits):
                 self._exits.append((ended.name, ended.status))
             kind = "process" if is_due else "error"
-            self._arena.emit(kind, f"{ended.name} exited on its own with status {ended.status}")
+            status = "an unknown status" if ended.status is None else f"status {ended.status}"
+            self._arena.emit(kind, f"{ended.name} exited on its own with {status}")
 
     def _clean_up(self) -> None:
         """Stop everything that was started. Each step runs even if an earlier one failed."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -50,10 +51,10 @@ class LoadTest(Traffic):
         while not task.done() and not self._stopping.is_set():
             self.has_begun = run.began_s > 0
             await asyncio.sleep(POLL_INTERVAL_S)
-        if not run.interrupt():
+        if not run.interrupt() and not self.has_begun:
             task.cancel()
         try:
-            self._result = await task
+            self._result = replace(await task, interrupted=False)
         except RunFailed as error:
             raise TargetError(f"the load failed: {error}") from error
         self._measured_from_s = run.began_s + plan.warmup_s

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from chaos.scenario import Scenario
+from chaos.scenario import SECONDS_MAX, Scenario
 from chaos.targets.base import Target
 from chaos.targets.local import LocalTarget
 from chaos.traffic.application import Application
@@ -92,8 +92,11 @@ class Choices:
         if not isinstance(target, LocalTarget):
             raise _refusal("a command or --load requires local processes", hint="omit --against compose")
         if self.load is not None:
-            plan = partial(light_plan, workload=workload_of(self.load), seed=self.seed, command=self.command)
-            return LoadTest(target, folder, partial(plan, seconds=scenario.seconds))
+            workload = workload_of(self.load)
+            # The run stops the load after the last fault, but steps need a known duration.
+            seconds = scenario.seconds if workload.keys.hot_items_steps else 2 * SECONDS_MAX
+            plan = partial(light_plan, workload=workload, seconds=seconds, seed=self.seed, command=self.command)
+            return LoadTest(target, folder, plan)
         require_program(self.program[0])
         seed = read_seed(self.tables)
         for warning in seed.warnings:

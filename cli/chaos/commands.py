@@ -212,6 +212,7 @@ def show_report(
 def run_with_display(
     scenario: Scenario, choices: Choices, target: Target, traffic: Traffic | None, folder: Path, *, quiet: bool
 ) -> RunResult:
+    """Run the scenario and show its progress. If `quiet` is set, nothing is printed to standard output."""
     raise_open_files(OPEN_FILES_WANTED)
     progress = ChaosDisplay(out, quiet=quiet)
     rules = FaultServiceClients(target) if scenario.needs_injection else None

@@ -94,7 +94,7 @@ def test_example_fails_on_the_loss_of_an_az_without_retries(tmp_path: Path) -> N
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
     settings = {"fault_injection": {"enabled": True}, "partitions": {"count": 2}}
-    with closing(LocalCluster(tmp_path_factory.mktemp("running"), routers=2, overrides=settings)) as cluster:
+    with closing(LocalCluster(tmp_path_factory.mktemp("running"), overrides=settings)) as cluster:
         cluster.start()
         for table in USERS_TABLES:
             make_table(cluster.dynamodb(), table)
@@ -117,6 +117,9 @@ def test_load_is_sampled_on_the_running_cluster(running: tuple[object, ...], tmp
     result = result_of(tmp_path, "{fault: kill, victim: n1, at: 0, for: 0.1}", *running, "--load", workload)
     assert result["passed"], result
     assert successes(result, "load") > 0
+    last_second = max(sample["at_s"] for sample in result["samples"] if sample["kind"] == "load")
+    assert last_second + 1 >= result["faults"][-1]["ended_s"]
+    assert any("not compared" in event["text"] for event in result["events"])
     assert (tmp_path / result["traffic_file"]).exists()
 
 
