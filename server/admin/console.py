@@ -145,16 +145,12 @@ class RouterConsole:
         self.throttling = ThrottlingBridge(
             core.cluster, wait_s, self.own_region, lambda: self._context.targets().addresses
         )
-        checks = checks_of(core.cluster, mappings) | {
-            "dax": self.dax.problems,
-            "requests": self.request_faults.problems,
-        }
+        checks = checks_of(core.cluster, mappings)
+        checks |= {"dax": self.dax.problems, "requests": self.request_faults.problems}
         problems = ProblemReader(checks, asyncio.get_running_loop())
-        self._load = Load(request_log or operations, core.counts, self.own_region, self._clock)
+        self._load = load = Load(request_log or operations, core.counts, self.own_region, self._clock)
         self._restarter = Restarter(identity.folder)
-        snapshots = ClusterSnapshots(
-            self._context, problems, self._load, self.cluster_id, self._process_id, self._clock
-        )
+        snapshots = ClusterSnapshots(self._context, problems, load, self.cluster_id, self._process_id, self._clock)
         self._feed = Feed(snapshots, self._clock)
         self._backups = BackupBridge(core.cluster, wait_s)
         self._encryption = EncryptionBridge(core.cluster, wait_s + ROTATE_MARGIN_S)
@@ -246,7 +242,7 @@ class RouterConsole:
             raise Refusal(HTTPStatus.BAD_REQUEST, str(error)) from error
         if WRONG_TOKEN in done.values():
             raise Refusal(HTTPStatus.UNAUTHORIZED, WRONG_TOKEN)
-        retired = retired_nodes(self._context.layout)
+        retired = retired_nodes(self._context.layout) if request.get("action") != "restart" else ()
         # A retired node is expected to be down.
         done = {node: why for node, why in done.items() if not (why and node in retired)}
         log.warning("console_fault", request=request, refused={node: why for node, why in done.items() if why})
@@ -270,10 +266,8 @@ class RouterConsole:
             if (node := str(request.get("target"))) not in members:
                 raise InvalidFault(f"node {node!r} does not exist in this cluster")
             return {node: self._restart(node)}
-        done = heal()
-        # A drained node was stopped on purpose, unlike one that was down for so long that it counts as lost.
-        members -= {node for node in retired_nodes(layout) if node_states(layout)[node] != "lost"}
-        if silent := [node for node in members if done[node]]:
+        done, states = heal(), node_states(layout)
+        if silent := [node for node in members if done[node] and states.get(node) not in ("drained", "leaving")]:
             with ThreadPoolExecutor() as pool:
                 errors = dict(zip(silent, pool.map(self._restart, silent), strict=True))
             # A node that was paused still has its rules.

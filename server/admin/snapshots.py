@@ -77,9 +77,8 @@ class RouterContext:
         if not self._is_started_by_up():
             return shlex.join(["trizone", *words])
         command = Path(sys.executable).with_name("trizone")
-        return shlex.join(
-            [str(command) if command.exists() else "trizone", *words, "--data", str(data or self._folder)]
-        )
+        program = str(command) if command.exists() else "trizone"
+        return shlex.join([program, *words, "--data", str(data or self._folder)])
 
     def _is_started_by_up(self) -> bool:
         return (self._folder / "run" / f"{self.router_id}.pid").exists()
@@ -119,18 +118,12 @@ class ClusterSnapshots:
     """Takes snapshots of the cluster and records its history. Not thread-safe."""
 
     def __init__(
-        self,
-        context: RouterContext,
-        problems: ProblemReader,
-        load: Load,
-        cluster_id: str,
-        process_id: str,
-        clock: Clock,
+        self, context: RouterContext, problems: ProblemReader, load: Load, cluster_id: str, process: str, clock: Clock
     ) -> None:
         self._context = context
         self._problems = problems
         self._load = load
-        self._process_id = process_id
+        self._process_id = process
         self._clock = clock
         settings = context.settings
         own = settings.router(context.router_id)

@@ -13,10 +13,11 @@ from router.counts import LATENCY_BOUNDS_S, Counts
 from runtime.clock import SystemClock
 from server.admin import guard, limits
 from server.admin.cluster_view import LagHistory, NodeSnapshot, partitions_of
-from server.admin.faults import FaultTargets, InvalidFault, rules_for
+from server.admin.faults import FaultTargets, rules_for
 from server.admin.peers import is_own_user, user_of
 from server.admin.traffic import Traffic, checked_counters, quantile_ms, read_counters
 from server.admin.watcher import Feed, TooManyViewers
+from topology.base.faults import InvalidFault
 from wire import data_pb2 as pb
 
 pytestmark = pytest.mark.unit

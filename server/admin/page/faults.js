@@ -4,6 +4,8 @@ import { injectFault } from "./api.js";
 import { alertOf, button, byId, field, h, options, setText } from "./dom.js";
 import { openDialog } from "./editor.js";
 import { FAULTS } from "./fault_table.js";
+import { stateText } from "./map.js";
+import { clickOnEnter } from "./table_dialogs.js";
 
 // The faults that have a button on the map, with their arguments.
 const SHORTCUTS = {
@@ -37,8 +39,8 @@ export class FaultControls {
     setText(byId("fault-hint-how"), command ? "run" : "restart every node and router with this setting in cluster.yaml:");
     setText(byId("fault-hint-code"), command || "fault_injection: {enabled: true}");
     const advice = (node) => node.restart_obstacle || (isOn ? "Choose Restart or Heal all." : `Start it with: ${node.start_command}`);
-    const down = snapshot.nodes.filter((node) => node.state === "down" && !node.retired);
-    setText(byId("faults"), [...snapshot.faults, ...down.map((node) => `${node.id} is down. ${advice(node)}`)].join("\n"));
+    const down = snapshot.nodes.filter((node) => node.state !== "up" && !node.retired);
+    setText(byId("faults"), [...snapshot.faults, ...down.map((node) => `${node.id} is ${stateText(node)}. ${node.state === "down" ? advice(node) : "It may be paused."}`)].join("\n"));
   }
 
   // The buttons of a "node" or a "zone". A fault that needs another argument opens the form.
@@ -98,22 +100,14 @@ export class FaultControls {
 
   // Prompts for the token, which the router supplies only for its own user on its own machine, and only on Linux.
   askToken(request, events, wrong) {
-    const input = h("input", { type: "password", name: "token", required: true, autocomplete: "off" });
-    const dialog = h("dialog", { "aria-labelledby": "token-title", onclose: () => dialog.remove() },
-      h("form", { method: "dialog", onsubmit: () => {
-        sessionStorage.setItem("fault-token", input.value.trim());
-        this.press(request, events);
-      } },
-        h("h2", { id: "token-title" }, "Fault token"),
-        h("p", {}, "The router cannot verify that you are the user who started it, so fault injection requires the cluster's fault token. Enter the contents of the file ", h("code", {}, "fault-token"),
-          " in the data directory, or the value of ", h("code", {}, "TRIZONE_FAULT_TOKEN"), "."),
-        wrong && alertOf(`Authentication failed: ${wrong}.`),
-        h("label", { class: "field" }, "Token", input),
-        h("div", { class: "dialog-end" },
-          h("button", { type: "button", onclick: () => dialog.close() }, "Cancel"),
-          h("button", { class: "primary" }, "Submit"))));
-    document.body.append(dialog);
-    dialog.showModal();
+    const submit = button("Submit", () => guard(() => {
+      sessionStorage.setItem("fault-token", input.value.trim());
+      this.press(request, events);
+    }), { class: "primary" });
+    const input = clickOnEnter(h("input", { type: "password", name: "token", autocomplete: "off" }), submit);
+    const reason = h("p", {}, "The router cannot verify that you are the user who started it, so fault injection requires the cluster's fault token. Enter the contents of the file ", h("code", {}, "fault-token"),
+      " in the data directory, or the value of ", h("code", {}, "TRIZONE_FAULT_TOKEN"), ".");
+    const guard = openDialog("Fault token", [reason, wrong && alertOf(`Authentication failed: ${wrong}.`), field("Token", input)], [submit]);
   }
 }
 

@@ -84,7 +84,7 @@ export class ClusterMap {
     const track = svg("line", { class: "track" });
     const leader = svg("circle", { class: "leader moving", r: 8 });
     const cells = svg("g");
-    return { label, track, leader, cells, group: svg("a", { href: `#partition/${partition.id}`, "aria-label": `Open ${partitionName(partition.id)}`, "data-partition": partition.id }, track, cells, leader, label) };
+    return { label, track, leader, cells, group: svg("a", { href: `#partition/${partition.id}`, "data-partition": partition.id }, svg("title", {}, `Open ${partitionName(partition.id)}`), track, cells, leader, label) };
   }
 
   updateNode(node) {
@@ -93,11 +93,11 @@ export class ClusterMap {
     card.dataset.membership = node.membership;
     card.classList.toggle("retired", node.retired);
     setText(membership, node.membership === "active" ? "" : node.membership);
-    setText(state, node.state === "up" ? `leads ${plural(this.snapshot.partitions.filter(({ id, leader }) => id && leader === node.id).length, "partition")}` : node.state);
+    setText(state, node.state === "up" ? `leads ${plural(this.snapshot.partitions.filter(({ id, leader }) => id && leader === node.id).length, "partition")}` : stateText(node));
     const others = this.snapshot.nodes.filter((one) => one.id !== node.id && one.state === "up" && !one.retired).map((one) => one.id);
     const unreachable = others.filter((id) => !node.peers.includes(id));
     const outage = this.snapshot.history.outages[node.id];
-    let text = outage && `${node.state} since ${when(outage.since_ms)}${outage.may_be_older ? " or earlier" : ""}: ${node.reason}`;
+    let text = outage && `${stateText(node)} since ${when(outage.since_ms)}${outage.may_be_older ? " or earlier" : ""}: ${node.reason}`;
     if (node.state === "up") text = unreachable.length ? `cannot reach ${listed(unreachable)}` : `up for ${duration(node.uptime_s)}`;
     more.classList.toggle("bad", !node.retired && (node.state !== "up" || unreachable.length > 0));
     setText(more, text);
@@ -195,6 +195,8 @@ export class ClusterMap {
     setText(cell.text, move ? `${move.percent} %` : lag || unusual);
   }
 }
+
+export const stateText = (node) => (node.state === "silent" ? "not responding" : node.state);
 
 // Every write causes a brief lag, so a replica counts as behind only if it also lagged at an earlier snapshot.
 export const isReplicaBehind = (replica) => replica.lag > 0 && replica.behind_ms > 0;

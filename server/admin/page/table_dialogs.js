@@ -9,7 +9,7 @@ import { listed, moment, plural } from "./format.js";
 const BACKUP_NAME_CHARACTERS_MAX = 255;
 const VIEW_TYPES = { NEW_AND_OLD_IMAGES: "new and old images", NEW_IMAGE: "new image", OLD_IMAGE: "old image", KEYS_ONLY: "keys only" };
 
-function clickOnEnter(input, target) {
+export function clickOnEnter(input, target) {
   input.addEventListener("keydown", (event) => {
     if (event.key !== "Enter") return;
     // Otherwise Enter would also press the button that receives the focus.

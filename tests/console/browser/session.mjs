@@ -131,7 +131,7 @@ async function followALinkWithAToken() {
   await page.waitForURL(url);
   await page.getByRole("button", { name: "Heal all" }).click();
   await page.getByText("Authentication failed").waitFor();
-  await page.getByRole("dialog").getByRole("button", { name: "Cancel" }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Close" }).click();
 }
 
 async function browseItems() {
