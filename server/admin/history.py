@@ -54,8 +54,7 @@ class Change(NamedTuple):
     text: str
     # Marks a problem's event, whose text may name a table.
     is_problem: bool = False
-    # A partition whose page explains the event.
-    partition: int | None = None
+    partition: int | None = None  # its page explains the event
 
 
 class History:

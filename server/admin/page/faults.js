@@ -77,7 +77,7 @@ export class FaultControls {
     const names = [...processes.map(({ id }) => id), ...new Set(this.snapshot.nodes.map(({ az }) => az))];
     if (name === "victim") return select(names, victim, { name });
     if (name === "to") return isRequired ? select(names, names.find((other) => other !== victim), { name }) : select(["", ...names], "", { name });
-    if (choices.length) return select(choices, value, { name });
+    if (choices.length) return select(choices, value ?? choices[0], { name });
     return h("input", { name, type: { bool: "checkbox", str: "text" }[type] ?? "number", value: name === "for" ? byId("heal-after").value : value });
   }
 

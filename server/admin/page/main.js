@@ -69,7 +69,7 @@ function showView() {
   const view = VIEWS.includes(named) ? named : VIEWS[0];
   for (const one of VIEWS) byId(`view-${one}`).hidden = one !== view;
   for (const link of document.querySelectorAll(".top nav a")) {
-    if (link.hash === `#${view}`) link.setAttribute("aria-current", "page");
+    if (link.hash === `#${view === "partition" ? "cluster" : view}`) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
   }
   if (view === "partition") partition.open(...rest);
