@@ -7,21 +7,19 @@ from __future__ import annotations
 
 import random
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any
 
 from chaos import victims
-from chaos.faults.base import FaultServices, Steps
+from chaos.injection import FaultServiceClients
 from chaos.result import Event
 from chaos.targets.base import Target, TargetError
 from chaos.victims import ClusterView
 
-POLL_INTERVAL_S = 0.1
-
 
 class RunArena:
-    def __init__(self, target: Target, injection: FaultServices | None) -> None:
+    def __init__(self, target: Target, injection: FaultServiceClients | None) -> None:
         self.target = target
         # The executor replaces this for every injection.
         self.rng = random.Random(0)
@@ -72,6 +70,7 @@ class RunArena:
         self.emit("note", text)
 
     def expect_exit(self, name: str, *, status: int, is_counted: bool = True) -> None:
+        """Expect a process to exit with `status`. If `is_counted`, the scenario must list it in `node_exits`."""
         self.expected_exits[name] = status
         if not is_counted:
             self.uncounted_exits.add(name)
@@ -92,7 +91,8 @@ class RunArena:
         if missing:
             self.target.start_processes(missing)
 
-    def wait(self, condition: Callable[[], bool], what: str, timeout_s: float) -> Steps:
+    def wait(self, condition: Callable[[], bool], what: str, timeout_s: float) -> Iterator[None]:
+        """Yield until `condition` holds. Raises TargetError on timeout."""
         deadline_s = time.monotonic() + timeout_s
         while not condition():
             if time.monotonic() > deadline_s:

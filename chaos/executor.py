@@ -39,7 +39,7 @@ class InjectedFault:
     @property
     def type_name(self) -> str:
         """The fault's type, such as `kill`. For a mix, this is the type that was chosen."""
-        return self.state.type_name or self.planned.fault.fault
+        return (self.state.chosen or self.planned.fault).fault
 
 
 class Executor:

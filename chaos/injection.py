@@ -15,7 +15,7 @@ from wire import faults_pb2
 
 
 class FaultServiceClients:
-    """One client per node, created on first use. Implements chaos.faults.base.FaultServices."""
+    """One client per node, created on first use."""
 
     def __init__(self, target: Target) -> None:
         self._target = target

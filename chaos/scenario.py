@@ -229,7 +229,7 @@ class Scenario(Section):
 
     @property
     def needs_injection(self) -> bool:
-        return any(fault.uses_injection for fault in self.faults)
+        return any(part.needs_injection for fault in self.faults for part in fault.parts)
 
     @property
     def request_rules(self) -> list[Rule]:
@@ -386,10 +386,10 @@ def _requests(document: Document, scenario: Scenario) -> list[Problem]:
     for rule in scenario.request_rules:
         if workload.regions and rule.region not in (None, *workload.regions.names[:1]):
             reasons.append("faults for requests apply only to the first region")
-        if workload.tables and rule.kind == "short-page" and rule.table is None:
-            reasons.append("the `tables` workload reads only one page; give short-page a `table`")
-        if (workload.tables or workload.backups) and rule.error == "ResourceNotFoundException":
-            reasons.append(f"the `tables` and `backups` workloads take {rule.error} to mean that a table was deleted")
+        if workload.tables and rule.table is None:
+            reasons.append("the `tables` workload would miss its time limit; select other requests with `table`")
+        if workload.backups and rule.error == "ResourceNotFoundException":
+            reasons.append(f"the `backups` workload takes {rule.error} to mean that a table was deleted")
     return [Problem(document.line_of(("faults",)), ("faults",), reason) for reason in reasons]
 
 

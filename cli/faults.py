@@ -96,11 +96,6 @@ class _Cluster:
         self._token = folder.fault_token()
         self._certificates = operator_certificates(folder.settings())
 
-    def require_node(self, name: str) -> str:
-        if name not in self.nodes:
-            raise unknown_name("node", name, self.nodes)
-        return name
-
     def inject(self, kind: Fault, values: Arguments) -> None:
         """Add a fault to the nodes' active rules. Raises InvalidFault, or CommandError if no node accepted it."""
         # Isolating the same victim again replaces its rules, and so sets a new expiry.
@@ -167,7 +162,7 @@ def _declaration(kind: Fault, parameter: Parameter) -> inspect.Parameter:
         info = typer.Argument(metavar=name.upper(), help=text, autocompletion=complete)
     else:
         info = typer.Option(f"--{name.replace('_', '-')}", min=parameter.minimum, max=parameter.maximum, help=text)
-    annotation = Annotated[str if name == "kind" else parameter.annotation, info]  # type: ignore[name-defined]
+    annotation = Annotated[str if name == "kind" else parameter.annotation, info]  # type: ignore[valid-type]
     default = inspect.Parameter.empty if parameter.is_required else parameter.default
     return _keyword("seconds" if name == "for" else name, annotation=annotation, default=default)
 
@@ -245,14 +240,15 @@ def clear(
     Example: trizone fault clear
     """
     cluster = _Cluster(data)
-    names = [cluster.require_node(name) for name in nodes or cluster.nodes]
+    if unknown := [name for name in nodes or () if name not in cluster.nodes]:
+        raise unknown_name("node", unknown[0], cluster.nodes)
     healed: list[str] = []
 
     def heal(name: str, client: FaultClient) -> None:
         client.clear()
         healed.append(name)
 
-    cluster.each(names, heal)
+    cluster.each(nodes or cluster.nodes, heal)
     if not nodes:
         _on_routers(data, RequestFaults.clear)
     say(f"cleared faults on: {', '.join(healed)}")

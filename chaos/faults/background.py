@@ -15,31 +15,25 @@ from chaos.targets.local import LocalTarget
 WORKER_TIMEOUT_S = 45.0
 
 
-class _LocalFault(ChaosFault):
-    @property
-    def needs_local(self) -> bool:
-        return True
-
-
-class KillWorkers(_LocalFault):
+class KillWorkers(ChaosFault):
     """Send SIGKILL to the worker processes of all routers. Workers run backups, restores and functions."""
 
     needs_duration: ClassVar[bool] = False
+    needs_local: ClassVar[bool] = True
 
     def inject(self, arena: Arena, state: FaultState) -> Steps:
-        """Wait until at least one worker is running, then kill all workers."""
+        """Wait until at least one worker is running, then kill all workers. The routers restart them."""
         state.display_name = "every worker"
         yield from arena.wait(lambda: bool(_workers(arena.target)), "a worker is running", WORKER_TIMEOUT_S)
         for worker in _workers(arena.target):
             with suppress(psutil.NoSuchProcess):
                 worker.kill()
 
-    def heal(self, arena: Arena, state: FaultState) -> None:
-        """Do nothing, because routers restart their workers."""
 
-
-class ArchiveAway(_LocalFault):
+class ArchiveAway(ChaosFault):
     """Make the archive directory unavailable for reads and writes."""
+
+    needs_local: ClassVar[bool] = True
 
     def inject(self, arena: Arena, state: FaultState) -> None:
         """Replace the directory with a file, because removing permissions would not stop root."""

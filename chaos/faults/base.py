@@ -1,4 +1,4 @@
-"""The base class of faults, and the interface through which they reach the cluster.
+"""The base class of faults.
 
 chaos.executor calls faults on the main thread. `heal` may be called repeatedly and at any time after `inject` has
 started, even if `inject` failed partway. A fault acts only through its arena.
@@ -6,69 +6,22 @@ started, even if `inject` failed partway. A fault acts only through its arena.
 
 from __future__ import annotations
 
-import random
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Annotated, Any, ClassVar, Protocol
+from typing import Annotated, Any, ClassVar
 
 from pydantic import AfterValidator, Field, model_validator
 
 from chaos import victims
+from chaos.arena import RunArena
 from chaos.spans import SpanField
-from chaos.targets.base import Target, TargetError
-from chaos.victims import ClusterView
+from chaos.targets.base import TargetError
 from local.base.errors import CommandError
 from topology.base.faults import fault_name, normalized
 from topology.settings.values import Section
 
 # A long-running fault is a generator. Other faults can act whenever it yields.
 Steps = Iterator[None]
-
-
-class FaultServices(Protocol):
-    """The fault injection services of all nodes. Implemented by chaos.injection."""
-
-    def set_rules(self, node: str, rules: Sequence[Any]) -> None:
-        """Add fault rules to a node. Raises TargetError."""
-
-    def clear_rules(self, node: str, ids: Sequence[str]) -> None:
-        """Remove fault rules from a node. Raises TargetError."""
-
-    def left(self) -> list[str]:
-        """Describe each rule that is still active."""
-
-    def close(self) -> None:
-        """Close the connections to the nodes."""
-
-
-class Arena(Protocol):
-    """The part of a run that faults can access."""
-
-    target: Target
-    rng: random.Random
-
-    def view(self) -> ClusterView:
-        """Return the cluster's current members and leaders."""
-
-    def pick(self, text: str) -> list[str]:
-        """Resolve a victim expression to process names. Raises victims.NoVictim."""
-
-    def note(self, text: str) -> None:
-        """Add a line to the report."""
-
-    def expect_exit(self, name: str, *, status: int, is_counted: bool = True) -> None:
-        """Expect a process to exit with `status`. If `is_counted`, the scenario must list it in `node_exits`."""
-
-    def set_rules(self, node: str, rules: Sequence[Any]) -> None:
-        """Add fault rules (local.clients.faults) to a node. Raises TargetError."""
-
-    def clear_rules(self, node: str, ids: Sequence[str]) -> None:
-        """Remove fault rules from a node. Does nothing if the node is down, because its rules ended with it."""
-
-    def ensure_running(self, names: Sequence[str]) -> None:
-        """Start the named processes that are not running, and wait until they respond."""
-
-    def wait(self, condition: Callable[[], bool], what: str, timeout_s: float) -> Steps:
-        """Yield until `condition` holds. Raises TargetError on timeout."""
+Arena = RunArena
 
 
 def _validate_victim(text: str) -> str:
@@ -89,6 +42,8 @@ class ChaosFault(Section):
     needs_injection: ClassVar[bool] = False
     # Whether the fault needs a target whose networks can be disconnected.
     needs_containers: ClassVar[bool] = False
+    # Whether the fault needs direct access to the cluster's files or processes, which rules out containers.
+    needs_local: ClassVar[bool] = False
     # Whether the fault applies only to nodes. If so, a victim that can only be a router is rejected.
     hits_nodes: ClassVar[bool] = False
     # Whether the fault changes the cluster's nodes or partitions and is never healed.
@@ -120,30 +75,16 @@ class ChaosFault(Section):
         return self.is_permanent or fault_name(self.fault) in ("damage", "archive-away", "clock", "clock-skew")
 
     @property
-    def uses_injection(self) -> bool:
-        """Whether this fault, or any fault that it may choose, uses the nodes' fault injection service."""
-        return self.needs_injection
-
-    @property
     def parts(self) -> Sequence[ChaosFault]:
         """The faults that may actually be injected: the choices of a mix, or else only this fault."""
         return (self,)
-
-    @property
-    def needs_local(self) -> bool:
-        """Whether the fault needs direct access to the cluster's files or processes, which rules out containers."""
-        return False
-
-    def prepare(self, arena: Arena) -> None:
-        """Prepare the fault before the load begins."""
 
     def inject(self, arena: Arena, state: FaultState) -> Steps | None:
         """Inject the fault. Record each change in `state` before making it, so that `heal` can undo it."""
         raise NotImplementedError
 
     def heal(self, arena: Arena, state: FaultState) -> None:
-        """Undo the changes recorded in `state`."""
-        raise NotImplementedError
+        """Undo the changes recorded in `state`. By default, there is nothing to undo."""
 
 
 class FaultState:
@@ -154,10 +95,8 @@ class FaultState:
         # Set by the executor: the prefix of the injection's rule ids, and its planned duration.
         self.id = ""
         self.for_s = 0.0
-        # If a mix chose the fault, the scenario cannot list the resulting exits in advance.
-        self.is_from_mix = False
-        # The fault type to report, if it differs from the scenario's (as for a mix).
-        self.type_name = ""
+        # The fault that a mix chose. The scenario cannot list the exits that it causes in advance.
+        self.chosen: ChaosFault | None = None
         # How the report describes the victims. If empty, their names are used.
         self.display_name = ""
         self.detail = ""
@@ -181,16 +120,6 @@ def on_each(names: Iterable[str], act: Callable[[str], object]) -> None:
             failures.append(str(error))
     if failures:
         raise TargetError("; ".join(failures))
-
-
-def heal_rules(arena: Arena, state: FaultState) -> None:
-    """Remove an injection's rules from all nodes. Rules that cannot be removed stay in `state` for a retry."""
-
-    def clear(node: str) -> None:
-        arena.clear_rules(node, state.rules[node])
-        del state.rules[node]
-
-    on_each(state.rules, clear)
 
 
 def running_only(arena: Arena, names: Sequence[str], act: str) -> list[str]:

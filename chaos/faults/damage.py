@@ -33,15 +33,12 @@ class Damage(ChaosFault):
 
     needs_duration: ClassVar[bool] = False
     hits_nodes: ClassVar[bool] = True
+    # The fault edits files, and containers cannot start a node in rebuild mode.
+    needs_local: ClassVar[bool] = True
 
     victim: Victim
     # `sst` corrupts the largest SST file, `journal` corrupts the write-ahead log, and `disk` removes all files.
     file: Literal["sst", "journal", "disk"]
-
-    @property
-    def needs_local(self) -> bool:
-        """True, because the fault edits files, and because containers cannot start a node in rebuild mode."""
-        return True
 
     def inject(self, arena: Arena, state: FaultState) -> Steps:
         """Kill the node, damage its files, restart it, and wait until it has detected the damage and been rebuilt."""

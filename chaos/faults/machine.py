@@ -47,7 +47,7 @@ class FatalDiskFault(MachineFault):
 
     def _await_exit(self, arena: Arena, state: FaultState) -> Steps:
         for node in state.victims:
-            arena.expect_exit(node, status=DISK_EXIT, is_counted=not state.is_from_mix)
+            arena.expect_exit(node, status=DISK_EXIT, is_counted=state.chosen is None)
         yield from arena.wait(
             lambda: not any(arena.target.is_running(node) for node in state.victims),
             f"{state.subject} exits because of the disk failure",
@@ -65,10 +65,8 @@ class FatalDiskFault(MachineFault):
 class DiskFull(FatalDiskFault):
     """Like `full-disk`, but the write really fails, because the operating system limits the size of files."""
 
-    @property
-    def needs_local(self) -> bool:
-        """True, because the fault reads the sizes of the victims' files."""
-        return True
+    # The fault reads the sizes of the victims' files.
+    needs_local: ClassVar[bool] = True
 
     def inject(self, arena: Arena, state: FaultState) -> Steps:
         """Limit each victim's file size to slightly more than its current write-ahead log."""

@@ -22,9 +22,6 @@ class MembershipStep(ChaosFault):
     needs_duration: ClassVar[bool] = False
     is_permanent: ClassVar[bool] = True
 
-    def heal(self, arena: Arena, state: FaultState) -> None:
-        """Do nothing, because the change is permanent."""
-
 
 class AddNode(MembershipStep):
     """Start a new node that joins the cluster, and wait until it has received its share of the replicas."""

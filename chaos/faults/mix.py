@@ -45,21 +45,13 @@ class Mix(ChaosFault):
             raise ValueError(": ".join(map(str, (type_name, *details["loc"], reason)))) from None
 
     @property
-    def uses_injection(self) -> bool:
-        return any(fault.uses_injection for fault in self.parts)
-
-    @property
     def parts(self) -> Sequence[ChaosFault]:
         return [self.make(values) for values in self.of]
 
     def inject(self, arena: Arena, state: FaultState) -> Steps | None:
-        chosen = self.make(arena.rng.choice(self.of))
-        state.saved["chosen"] = chosen
-        state.is_from_mix = True
-        state.type_name = chosen.fault
-        return chosen.inject(arena, state)
+        state.chosen = self.make(arena.rng.choice(self.of))
+        return state.chosen.inject(arena, state)
 
     def heal(self, arena: Arena, state: FaultState) -> None:
-        chosen: ChaosFault | None = state.saved.get("chosen")
-        if chosen is not None:
-            chosen.heal(arena, state)
+        if state.chosen is not None:
+            state.chosen.heal(arena, state)

@@ -6,7 +6,6 @@ from typing import ClassVar, Literal
 
 from chaos.faults.base import Arena, ChaosFault, FaultState, Steps, Victim, on_each, running_only
 from chaos.targets.base import has_caught_up
-from chaos.victims import ClusterView
 
 CATCH_UP_TIMEOUT_S = 60.0
 
@@ -48,18 +47,13 @@ class Pause(ChaosFault):
         on_each(paused, resume)
 
 
-class Stop(ChaosFault):
+class Stop(Kill):
     """Send SIGTERM to the victims, which drain (nodes transfer leadership) and exit. Healing restarts them."""
-
-    victim: Victim
 
     def inject(self, arena: Arena, state: FaultState) -> None:
         state.victims = running_only(arena, arena.pick(self.victim), "stop")
         for name in state.victims:
             arena.target.terminate(name)
-
-    def heal(self, arena: Arena, state: FaultState) -> None:
-        arena.ensure_running(state.victims)
 
 
 class RollingRestart(ChaosFault):
@@ -112,7 +106,4 @@ class RestartAll(ChaosFault):
 
 def _caught_up(arena: Arena, name: str) -> bool:
     """Whether a restarted process has caught up. This is always true for routers and former nodes."""
-    view: ClusterView = arena.view()
-    if name not in view.nodes:
-        return True
-    return has_caught_up(arena.target, name)
+    return name not in arena.view().nodes or has_caught_up(arena.target, name)

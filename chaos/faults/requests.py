@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import closing
-from typing import Self
+from typing import ClassVar, Self
 
 from pydantic import model_validator
 
@@ -16,6 +16,9 @@ from services.interception.rules import Rule, parse_rule
 
 
 class RequestFault(RuleFault):
+    # The fault finds the routers' admin ports in the data directory.
+    needs_local: ClassVar[bool] = True
+
     @model_validator(mode="after")
     def _is_a_valid_rule(self) -> Self:
         self.rule()
@@ -24,14 +27,10 @@ class RequestFault(RuleFault):
     def rule(self) -> Rule:
         return parse_rule(dict(self.arguments()))
 
-    @property
-    def needs_local(self) -> bool:
-        """True, because the fault finds the routers' admin ports in the data directory."""
-        return True
-
     def inject(self, arena: Arena, state: FaultState) -> None:
         rule = self.rule()
-        state.display_name = f"{rule.kind} for {rule.operation or 'any operation'}"
+        effect = rule.error if rule.kind == "error" else rule.kind
+        state.display_name = f"{effect} on {rule.operation or 'any operation'}"
         with _routers(arena) as routers:
             state.saved["rule"] = routers.add({**self.arguments(arena), "seconds": state.for_s + TTL_MARGIN_S})
 

@@ -9,7 +9,7 @@ from typing import Annotated, Any, ClassVar, Self
 from pydantic import BeforeValidator, create_model, model_validator
 
 from chaos import spans
-from chaos.faults.base import Arena, ChaosFault, FaultState, Victim, heal_rules
+from chaos.faults.base import Arena, ChaosFault, FaultState, Victim, on_each
 from topology.base.faults import Arguments, Fault, Parameter
 from topology.settings.values import coerce
 
@@ -55,7 +55,13 @@ class RuleFault(ChaosFault):
         return self.row.effects(self.arguments(arena))
 
     def heal(self, arena: Arena, state: FaultState) -> None:
-        heal_rules(arena, state)
+        """Remove the rules from all nodes. Rules that cannot be removed stay in `state` for a retry."""
+
+        def clear(node: str) -> None:
+            arena.clear_rules(node, state.rules[node])
+            del state.rules[node]
+
+        on_each(state.rules, clear)
 
 
 def describe_effects(effects: Mapping[str, Any]) -> str:

@@ -37,6 +37,3 @@ class SplitPartition(ChaosFault):
         yield
         what = f"partition {self.partition} has split"
         yield from arena.wait(lambda: find(roster.layout, child) is not None, what, SPLIT_TIMEOUT_S)
-
-    def heal(self, arena: Arena, state: FaultState) -> None:
-        """Do nothing, because partitions never merge."""

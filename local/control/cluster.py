@@ -27,6 +27,7 @@ from local.data_dir.folder import ClusterFolder
 from local.scaling.splits import hash_of_key, layout_to_split, split_progress, start_split
 from local.status.member_discovery import Surveyor
 from local.supervision.supervisor import Supervisor
+from runtime.clock import SystemClock
 from topology.settings.certificates import operator_certificates
 from topology.status.snapshot import Snapshot
 from wire import catalog_pb2, data_pb2
@@ -34,6 +35,8 @@ from wire.fault_rules import RulesByNode
 from wire.services import ADMIN_TRANSFER
 
 STATUS_TIMEOUT_S: Final = 5.0
+# A node responds first, and stalls this much later (node.faults.injector). It cannot report that it has stalled.
+STALL_START_S: Final = 0.05
 _REPLACE: Final = "start a new cluster"
 _TUNABLES: Final = {"replicas": catalog_pb2.REPLICA_DELAY_MS, "streams": catalog_pb2.STREAM_DELAY_MS}
 
@@ -161,6 +164,9 @@ class ControlledCluster:
         for node in nodes:
             with self._fault_client(node) as client:
                 client.set(rules[node], keep=True)
+        if any(rule.machine.stall_ms for node in nodes for rule in rules[node]):
+            start_s = SystemClock.monotonic() + STALL_START_S
+            self._waiter.until(lambda: "the stall has not begun" if SystemClock.monotonic() < start_s else "")
 
     def _signal(self, names: frozenset[str], number: signal.Signals) -> None:
         for record in ProcessTable(self.folder.run_path).live(names):

@@ -82,12 +82,10 @@ def rules_of(fault: FaultEffect, settings: ClusterSettings) -> RulesByNode:
     Routers stay on the healthy side of a cut, because AWS's load balancer sends clients to a zone that works.
     """
     zones = {node.id: node.az for node in settings.nodes}
-    rules: RulesByNode = {node: [rule for added in fault.rules for rule in added.get(node, ())] for node in zones}
     isolate, routers = find_fault("isolate"), dict.fromkeys(settings.routing_zones, "")
-    for zone in sorted(fault.cut_zones):
-        values = isolate.checked({"victim": zone, "for": RULE_S})
-        for node, own in isolate.rules(values, zones, routers, f"az-{zone}").items():
-            rules[node] += own
+    cuts = {f"az-{zone}": isolate.checked({"victim": zone, "for": RULE_S}) for zone in sorted(fault.cut_zones)}
+    parts = [*fault.rules, *(isolate.rules(values, zones, routers, id) for id, values in cuts.items())]
+    rules = {node: [rule for part in parts for rule in part.get(node, ())] for node in zones}
     if fault.drops_responses:
         for own in rules.values():
             own.append(link_rule(for_s=RULE_S, id="responses", router=ANY, direction=OUT, cut=True))

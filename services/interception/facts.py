@@ -15,12 +15,9 @@ from dynamo.partiql.lexer import TokenKind, tokenize
 from dynamo.values import Item
 from runtime.json_type import Json
 from services.interception.parts import TEXT_CHARACTERS_MAX, Part, as_list, as_object, as_text, parts_of
+from topology.base.faults import KINDS
 from topology.catalog.tables import TableInfo
 
-KINDS: Final = (
-    *("lost-response", "stale-read", "index-lag", "short-page", "unprocessed", "reorder", "conflict"),
-    *("throttle", "error", "delay", "duplicate"),
-)
 # The operation under which the delivery of a batch to a stream function is logged.
 INVOKE_FUNCTION: Final = "InvokeFunction"
 

@@ -14,7 +14,8 @@ from dynamo.requests import operation_names
 from runtime.spelling import did_you_mean
 from runtime.texts import printable
 from services.interception.errors import ERRORS
-from services.interception.facts import INDEX_READS, INVOKE_FUNCTION, ITEM_WRITES, KINDS, PAGED, RequestFacts
+from services.interception.facts import INDEX_READS, INVOKE_FUNCTION, ITEM_WRITES, PAGED, RequestFacts
+from topology.base.faults import KINDS
 
 SECONDS_MAX: Final = 86_400
 DELAY_MS_MAX: Final = 60_000

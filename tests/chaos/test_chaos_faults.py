@@ -158,7 +158,7 @@ def test_a_failing_disk_must_end_the_node_and_a_mix_cannot_know_beforehand() -> 
     mix = make(fault="mix", of=({"fault": "sync_failure", "victim": "n3"},))
     state = inject(mix, arena)
     assert ("expect", ("n3", 1, False)) in arena.asked
-    assert state.type_name == "sync_failure"
+    assert state.chosen.fault == "sync_failure"
     mix.heal(arena, state)
     assert not arena.rules["n3"]
 
@@ -168,7 +168,7 @@ def test_a_mix_chooses_by_its_seed() -> None:
 
     def chosen(seed: int) -> tuple[str, list[str]]:
         state = inject(fault, Recorder(seed))
-        return state.type_name, state.victims
+        return state.chosen.fault, state.victims
 
     assert [chosen(seed) for seed in range(20)] == [chosen(seed) for seed in range(20)]
     assert {chosen(seed)[0] for seed in range(20)} == {"kill", "pause"}

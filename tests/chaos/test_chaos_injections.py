@@ -186,7 +186,7 @@ def test_a_full_disk_is_a_rule_that_limits_files_to_a_little_more_than_the_log(t
     (tmp_path / "000007.log").write_bytes(b"x" * 100)
     stand = Stand(tmp_path)
     fault, arena, state = inject(stand, "disk_full", victim="n2")
-    assert fault.uses_injection
+    assert fault.needs_injection
     assert [rule.machine.file_bytes_max for rule in stand.rules] == [100 + HEADROOM_BYTES]
     fault.heal(arena, state)
     assert stand.story == ["set n2", "clear n2"]

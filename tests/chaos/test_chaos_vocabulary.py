@@ -14,9 +14,10 @@ import pytest
 from chaos import scenario, victims
 from chaos.faults.base import FaultState
 from chaos.targets.roster import Member
+from local.control.cluster import STALL_START_S
+from node.faults.injector import ACT_AFTER_S
 from node.faults.plan import FaultPlan, LinkEnd, check_rule
 from replication.transport.shaping import Direction
-from services.interception.facts import KINDS
 from services.interception.rules import Rule
 from topology.base.faults import FAULTS, Fault, InvalidFault, find_fault, request_rule
 from wire.fault_rules import RulesByNode
@@ -27,8 +28,8 @@ NODES, ROUTERS = {"n1": "az-a", "n2": "az-b", "n3": "az-c"}, {"r1": "az-a"}
 MEMBERS = [Member(name, az, name in ROUTERS) for name, az in (NODES | ROUTERS).items()]
 
 
-def load(fault: dict[str, Any], workload: str = "probes") -> scenario.Scenario:
-    document = {"name": "a", "about": "One fault.", "seconds": 1, "workload": {workload: {}}}
+def load(fault: dict[str, Any], *workloads: str) -> scenario.Scenario:
+    document = {"name": "a", "about": "One fault.", "seconds": 1, "workload": dict.fromkeys(workloads)}
     return scenario.load(json.dumps(document | {"faults": [{"at": 0, "for": 1, **fault}]}), "a.yaml")
 
 
@@ -120,18 +121,17 @@ def test_mistake_is_explained_by_the_table_a_scenario_and_a_mix(given: dict[str,
     ("given", "message"),
     [
         ({"kind": "reorder", "operation": "PutItem"}, "does not apply to PutItem"),
-        ({"kind": "short-page"}, "reads only one page"),
+        ({"kind": "short-page"}, "would miss its time limit"),
         ({"kind": "error", "error": "ResourceNotFoundException"}, "a table was deleted"),
     ],
 )
 def test_scenario_refuses_a_request_fault_that_cannot_work(given: dict[str, Any], message: str) -> None:
     with pytest.raises(scenario.ScenarioError, match=message):
-        load({"fault": "request", **given}, workload="tables")
+        load({"fault": "request", **given}, "tables", "backups", "transfers")
 
 
 def test_request_parameters_agree_with_the_routers() -> None:
     row = find_fault("request")
-    assert set(row.parameters[0].choices) == set(KINDS)
     defaults = Rule(kind="error").model_dump(exclude={"shapes", "lasting"})
     assert request_rule(row.checked({"kind": "error", "count": 1})) == defaults
 
@@ -144,3 +144,7 @@ def test_typescript_declares_every_fault_and_its_own_parameters() -> None:
         for key in row.parameters:
             if key.name in row.fields.values():
                 assert f" {key.name.replace('_', '')}{':' if key.is_required else '?:'}" in declared[row.name].lower()
+
+
+def test_control_api_waits_until_a_stall_has_begun() -> None:
+    assert STALL_START_S >= ACT_AFTER_S

@@ -136,12 +136,12 @@ class Fault:
         raise InvalidFault(f"there is no link between {victim} and {values['to'] or 'the other routers'}")
 
 
-_KINDS: Final = (
+KINDS: Final = (
     *("lost-response", "stale-read", "index-lag", "short-page", "unprocessed", "reorder"),
     *("conflict", "throttle", "error", "delay", "duplicate"),
 )
 _REQUEST_PARAMETERS: Final = (
-    Parameter("kind", str, "What happens to the request.", is_required=True, choices=_KINDS),
+    Parameter("kind", str, "What happens to the request.", is_required=True, choices=KINDS),
     Parameter("operation", str, "Select only this operation, such as PutItem."),
     Parameter("table", str, "Select only requests that use this table."),
     Parameter("index", str, "Select only reads of this index."),

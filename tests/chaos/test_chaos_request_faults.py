@@ -1,0 +1,34 @@
+"""A run on real processes whose scenario has faults for single requests."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180), pytest.mark.rotating("chaos")]
+
+SCENARIO = """\
+name: requests
+about: Writes conflict, are denied, or lose their responses.
+seconds: 3
+settings: {partitions: {count: 1}}
+workload: {registers: {clients: 3}, counters: {}}
+faults:
+  - {fault: request, kind: conflict, at: 0, for: 3}
+  - {fault: request, kind: error, error: AccessDeniedException, at: 0, for: 3}
+  - {fault: request, kind: lost-response, probability: 0.5, at: 0, for: 3}
+"""
+
+
+def test_injected_errors_reach_the_clients_and_fail_no_check(tmp_path: Path) -> None:
+    (tmp_path / "a.yaml").write_text(SCENARIO)
+    arguments = ["run", tmp_path / "a.yaml", "--json", "--report", tmp_path / "report"]
+    done = subprocess.run([sys.executable, "-m", "chaos", *arguments], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done
+    errors = str(json.loads(done.stdout)["errors"])
+    for code in ("TransactionConflictException", "AccessDeniedException", "InternalServerError"):
+        assert code in errors
