@@ -27,6 +27,8 @@ from wire.channels import Channels
 from wire.raft_reports import fetch_raft
 
 POLL_INTERVAL_S = 0.15
+# Events carry their own times, so this limits only how many of them are lost with a killed node.
+RAFT_INTERVAL_S = 0.4
 # Short, so that a paused node does not delay the status of the others for long.
 RESPONSE_TIMEOUT_S = 0.4
 END_TIMEOUT_S = 10.0
@@ -46,6 +48,7 @@ class Monitor(LeaderLog):
         self._faults = FaultLog()
         self._routers: RouterWatch | None = None
         self._raft = RaftHistory()
+        self._raft_due_s = 0.0
         self._channels = Channels({}, target.roster.access.certificates)
         self.move_log = MoveLog(partial(emit, "move"))
         self.split_log = SplitLog(partial(emit, "split"))
@@ -114,6 +117,11 @@ class Monitor(LeaderLog):
         status = self._target.status(RESPONSE_TIMEOUT_S)
         with self._lock:
             self._note(status)
+        if time.monotonic() >= self._raft_due_s or self._ending.is_set():
+            self._poll_raft(status)
+
+    def _poll_raft(self, status: ClusterStatus) -> None:
+        self._raft_due_s = time.monotonic() + RAFT_INTERVAL_S
         # Skip the nodes that did not respond, so that a poll does not wait for them twice.
         up = [node.id for node in status.nodes if node.up]
         self._channels.set_addresses({node: join_address(*self._target.grpc_address(node)) for node in up})

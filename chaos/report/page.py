@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Any
 
 from chaos.report import figures, regions
-from chaos.report.titles import limit_text, title_of
+from chaos.report.titles import error_title, limit_text, title_of
 from chaos.result import Gap, RunResult
 from chaos.splits import AROUND_S
 from testbed.histories.percentiles import percentile
@@ -43,6 +43,7 @@ def render(result: RunResult) -> str:
         region_colors=regions.region_colors(result),
         lag_rows=regions.lag_rows(result),
         gap_text=longest_gap_text(result),
+        error_title=error_title,
         title_of=title_of,
         limit_text=limit_text,
         events=result.events[:EVENTS_SHOWN_MAX],

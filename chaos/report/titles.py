@@ -40,3 +40,9 @@ def title_of(name: str) -> str:
 def limit_text(wanted: str) -> str:
     """Reword an expectation such as `max at most 5 ms` or `p99 at most 5 ms`."""
     return re.sub(r"^p(\d+) (at most .*)", r"\2 in \1% of cases", wanted.removeprefix("max "))
+
+
+def error_title(label: str) -> str:
+    """Reword a key of `RunResult.errors`, such as `eventual 503 ServiceUnavailable`."""
+    kind, _, reason = label.partition(" ")
+    return f"{title_of(kind)}: {reason.replace('no answer', 'no response')}"

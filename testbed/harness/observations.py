@@ -49,7 +49,7 @@ class FaultLog:
     def __init__(self) -> None:
         # The start and end of each occurrence. An active one ends at the last poll.
         self._periods: dict[tuple[float, Symptom], float] = {}
-        self._active: dict[Symptom, float] = {}
+        self.active: dict[Symptom, float] = {}
 
     def note_nodes(self, nodes: Iterable[NodeRow], at_s: float, ignored_ids: tuple[str, ...] = ()) -> None:
         """Record the nodes' outages and fault rules, except rules whose id starts with one of `ignored_ids`."""
@@ -66,10 +66,10 @@ class FaultLog:
     def note(self, symptoms: list[Symptom], at_s: float) -> None:
         """Record all the symptoms of one poll. An unresponsive process is assumed to keep its earlier ones."""
         silent = {symptom.process for symptom in symptoms if symptom.name == "unresponsive"}
-        kept = [symptom for symptom in self._active if symptom.process in silent]
-        active = {symptom: self._active.get(symptom, at_s) for symptom in symptoms + kept}
-        self._periods |= {(began_s, symptom): at_s for symptom, began_s in (self._active | active).items()}
-        self._active = active
+        kept = [symptom for symptom in self.active if symptom.process in silent]
+        active = {symptom: self.active.get(symptom, at_s) for symptom in symptoms + kept}
+        self._periods |= {(began_s, symptom): at_s for symptom, began_s in (self.active | active).items()}
+        self.active = active
 
     def spans(self) -> list[FaultSpan]:
         spans: list[FaultSpan] = []

@@ -19,7 +19,7 @@ from topology.settings.certificates import operator_certificates
 from wire.channels import TIMED_OUT
 from wire.router_health import OWN_REASONS
 
-POLL_INTERVAL_S = 0.5
+POLL_INTERVAL_S = 1.0
 
 
 class RouterWatch:
@@ -40,7 +40,7 @@ class RouterWatch:
         certificates = operator_certificates(settings)
         listed: list[Symptom] = []
         with closing(RequestFaults(folder)) as rules:
-            while not stopping.wait(POLL_INTERVAL_S):
+            while not stopping.is_set():
                 at_s = round(time.monotonic() - zero_s, 3)
                 routers = query_routers(settings.routers, cluster_id, certificates=certificates)
                 lost = [router for router in routers if not router.ready and router.reason not in OWN_REASONS]
@@ -49,3 +49,4 @@ class RouterWatch:
                     with suppress(CommandError):
                         listed = [Symptom(REQUEST_FAULT, rule["router"], rule["text"]) for rule in rules.describe()]
                 self._faults.note(listed + [outage(router.router_id, router.reason) for router in lost], at_s)
+                stopping.wait(POLL_INTERVAL_S)

@@ -17,7 +17,8 @@ from testbed.harness.router_watch import RouterWatch
 from testbed.load.result import Cluster, LoadResult
 from topology.settings.certificates import operator_certificates
 
-NODE_INTERVAL_S, NODE_TIMEOUT_S = 0.25, 0.5
+# A poll costs the nodes CPU time, so polls are frequent only while there is a fault to time.
+HEALTHY_INTERVAL_S, FAULT_INTERVAL_S, NODE_TIMEOUT_S = 1.0, 0.25, 0.5
 
 
 class ClusterWatch:
@@ -44,13 +45,14 @@ class ClusterWatch:
 
     def _poll_nodes(self) -> None:
         with NodeProbe(self._settings.nodes, self._cluster_id, self._certificates) as probe:
-            is_last = False
+            is_last, interval_s = False, 0.0
             while not is_last:
-                is_last = self._stopping.wait(NODE_INTERVAL_S)
+                is_last = self._stopping.wait(interval_s)
                 at_s = round(SystemClock.monotonic() - self._zero_s, 3)
                 responses = probe.query_members(NODE_TIMEOUT_S)
                 status = collect(self._settings, self._cluster_id, responses, (), {})
                 self._faults.note_nodes(status.nodes, at_s)
+                interval_s = FAULT_INTERVAL_S if self._faults.active else HEALTHY_INTERVAL_S
                 if self._cluster is None and status.layout is not None:
                     self._cluster = Cluster(
                         nodes={node.id: node.az for node in status.nodes},

@@ -163,7 +163,7 @@ def test_the_page_says_everything_that_a_reader_needs() -> None:
         "n1 (az-a)",
         "12 (1.2 %)",
         "Clients in az-a were served by n1 (az-a): 990, n2 (az-b): 10",
-        "write 500 InternalServerError",
+        "write: 500 InternalServerError",
         "kill n1",
         "trizone history check history.jsonl",
     ):

@@ -180,7 +180,7 @@ def test_a_stream_is_judged_and_its_records_can_be_judged_again(tmp_path: Path) 
     found, folder = play(tmp_path, STREAM)
     assert found.passed, (found.broke, found.expectations, found.verdicts, found.events)
     assert {verdict.name for verdict in found.verdicts} >= {"chain of images", "every change once"}
-    assert "chain of images" in (folder / RunFolder.REPORT).read_text(encoding="utf-8")
+    assert "each stream record follows" in (folder / RunFolder.REPORT).read_text(encoding="utf-8")
     assert CliRunner().invoke(history, ["check", str(folder / RunFolder.STREAM)]).exit_code == 0
 
 
