@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import time
 from collections.abc import Collection
 from dataclasses import asdict
 from typing import Any, Final
@@ -16,6 +15,7 @@ from cli.console import clock_time, note, out, pause_while_read, say
 from local.base.errors import unknown_name
 from local.clients.status_probe import NodeProbe
 from local.data_dir.folder import ClusterFolder
+from runtime.clock import SystemClock
 from topology.settings.certificates import operator_certificates
 from topology.status.raft_events import EventLine, RaftHistory
 from topology.status.raft_logs import partition_view
@@ -82,7 +82,7 @@ def watch(folder: ClusterFolder, partition: int | None, *, as_json: bool) -> Non
             before, silent = silent, {node for node, reply in replies.items() if isinstance(reply, str)}
             for node in sorted((before ^ silent) & replies.keys()):
                 state = f"is not responding: {replies[node]}" if node in silent else "is responding again"
-                note(f"{clock_time(time.time())}  {node} {state}")
+                note(f"{clock_time(SystemClock.wall_ms() / 1000)}  {node} {state}")
             lines = {(line.at_s, line.partition, line.node): line for line in history.lines()}
             new = list(lines)[-PAST_EVENTS:] if printed is None else [key for key in lines if key not in printed]
             # The events of one election stay together, although many partitions may hold one at the same time.

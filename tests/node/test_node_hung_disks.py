@@ -159,6 +159,8 @@ def test_a_node_with_a_slow_disk_accepts_only_necessary_transfers():
     term = term_of(cluster)
     assert longest_outage_s(cluster, RETRY_S + 1.0) == STEP_S
     assert (term_of(cluster), slow.host.has_slow_disk) == (term, True)
+    reasons = {one.kind for one in slow.host.group(1).engine.events.recent if "because its own disk" in one.text}
+    assert reasons == {"transfer", "declined"}
     cluster.leader(1).host.start_transfer(1, slow.node_id)
     cluster.run(FAST_S)
     assert cluster.leader(1) is slow

@@ -102,10 +102,17 @@ def test_an_injected_clock_fault_does_not_shift_events():
     assert event_clock(clock)() == pytest.approx(time.time(), abs=3600)
 
 
-def test_a_pause_or_the_cause_of_the_next_election_starts_an_incident():
-    kinds = {0: "leader_lost", 0.1: "leader_lost", 0.2: "elected", 0.3: "following", 0.4: "transfer", 9: "truncated"}
+@pytest.mark.parametrize(
+    ("kinds", "sizes"),
+    [
+        ({0: "leader_lost", 0.1: "leader_lost", 0.2: "elected", 0.4: "transfer", 9: "truncated"}, [3, 1, 1]),
+        pytest.param({0: "transfer", 0.1: "following", 0.2: "leader_lost"}, [2, 1], id="the winner was killed"),
+        pytest.param({0: "leader_lost", 20: "started", 25: "elected"}, [3], id="there was no majority for a while"),
+    ],
+)
+def test_an_incident_holds_one_election_with_its_cause(kinds, sizes):
     lines = [EventLine(at_s, 1, "n1", kind, 1, "") for at_s, kind in kinds.items()]
-    assert [len(group) for group in incidents(lines)] == [4, 1, 1]
+    assert [len(group) for group in incidents(lines)] == sizes
 
 
 def test_a_conflict_stays_in_view_however_far_the_new_leader_gets():

@@ -11,7 +11,7 @@ from typing import Final
 
 from wire import data_pb2 as pb
 
-# A longer pause between two events of a partition separates two incidents.
+# A longer pause between two events of a partition separates two incidents, unless an election is still undecided.
 _INCIDENT_GAP_S: Final = 1.5
 
 
@@ -61,12 +61,16 @@ class RaftHistory:
 def incidents(lines: Iterable[EventLine]) -> list[list[EventLine]]:
     """Group one partition's events, so that an election stays together with its cause and its consequences."""
     groups: list[list[EventLine]] = []
-    is_decided = False
+    kinds: set[str] = set()
     for line in lines:
-        is_new_cause = is_decided and line.kind in ("leader_lost", "transfer")
-        if not groups or is_new_cause or line.at_s - groups[-1][-1].at_s > _INCIDENT_GAP_S:
+        # A winner that was killed has lost its events, so only its followers show that the election ended.
+        is_decided = not kinds.isdisjoint(("elected", "following"))
+        is_cause = line.kind in ("leader_lost", "transfer")
+        awaits_leader = not (is_decided or is_cause or kinds.isdisjoint(("leader_lost", "vote")))
+        is_later = not groups or line.at_s - groups[-1][-1].at_s > _INCIDENT_GAP_S
+        if (is_decided and is_cause) or (is_later and not awaits_leader):
             groups.append([])
-            is_decided = False
+            kinds = set()
         groups[-1].append(line)
-        is_decided = is_decided or line.kind == "elected"
+        kinds.add(line.kind)
     return groups

@@ -75,8 +75,10 @@ function logRow({ first, last, cells }, replicas) {
 function incident(lines) {
   const won = lines.findLast(({ kind }) => kind === "elected");
   const cause = lines.findLast(({ kind, at_s: atS }) => ["leader_lost", "transfer"].includes(kind) && atS <= won?.at_s);
+  // The first leader of a partition that a split created needs no votes.
+  const heading = won && `${won.node} ${lines.some(({ kind }) => kind === "vote") ? "won the election for" : "leads"} term ${won.term}`;
   const time = (atMs) => h("time", {}, `${when(atMs)}.${String(atMs % 1000).padStart(3, "0")}`);
   return h("li", { class: won && `won ${termClass(won.term)}` },
-    won && h("header", {}, h("h3", {}, `${won.node} won the election for term ${won.term}`), cause && h("p", {}, `Cause: ${cause.text}`)),
+    won && h("header", {}, h("h3", {}, heading), cause && h("p", {}, `Cause: ${cause.text}`)),
     h("ol", {}, lines.map((line) => h("li", { "data-kind": line.kind }, time(Math.floor(line.at_s * 1000)), " ", h("span", {}, line.text)))));
 }
