@@ -35,11 +35,12 @@ class FaultServiceClients:
             raise TargetError(f"{node}: {error}") from error
 
     def left(self) -> list[str]:
-        """Describe the rules that are still active on the nodes that this run has contacted."""
+        """Describe the scenario's rules that are still active. Rules that a user has set are not included."""
         found = []
         for node in dict.fromkeys(node for node, _ in self._clients):
             if self._target.is_running(node):
-                found += [f"{node}: {fault.text}" for fault in self._client(node).describe().faults]
+                active = self._client(node).describe().faults
+                found += [f"{node}: {fault.text}" for fault in active if fault.rule.id.startswith("chaos-")]
         return found
 
     def close(self) -> None:

@@ -6,11 +6,14 @@ import json
 import signal
 import time
 from collections.abc import Callable, Iterator
+from contextlib import closing
 
 import pytest
 from fault_rules import az_rules
 from in_process_cli import run_on
 
+from chaos.injection import FaultServiceClients
+from chaos.targets.local import LocalTarget
 from local.clients.faults import ANY, FaultClient, FaultError, link_rule, machine_rule
 from local.data_dir.folder import ClusterFolder
 from testbed.harness.clients import make_table
@@ -171,6 +174,15 @@ def test_a_node_that_is_told_to_kill_itself(cluster: LocalCluster, clients: dict
     assert cluster.exit_status("n2", record) == -signal.SIGKILL
     cluster.supervisor.stop_one("n2")
     cluster.start_process("n2")
+
+
+def test_chaos_run_reports_only_its_own_rules_as_left(cluster: LocalCluster, clients: dict[str, FaultClient]) -> None:
+    clients["n1"].add(machine_rule(for_s=60, sync_delay_ms=1))
+    target = LocalTarget(cluster)
+    target.start_processes(["n1"])  # It already runs, but the target has to know its process.
+    with closing(FaultServiceClients(target)) as services:
+        services.set_rules("n1", [machine_rule(for_s=60, id="chaos-0", sync_delay_ms=2)])
+        assert services.left() == ["n1: every sync takes 2 ms longer"]
 
 
 def test_faults_by_command(cluster: LocalCluster, clients: dict[str, FaultClient]) -> None:
