@@ -238,7 +238,7 @@ class Run:
     def _begin(self) -> None:
         assert self._load is not None, "the play has made it"
         assert self._monitor is not None, "the play has made it"
-        self._machine = MachineWatch(owns_cluster=isinstance(self._target, LocalTarget))
+        self._machine = MachineWatch(owns_cluster=self._target.kind == LocalTarget.kind)
         zero_s = time.monotonic() + WARM_UP_S
         self._arena.begin(zero_s)
         self._monitor.begin(zero_s)

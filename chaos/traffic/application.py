@@ -26,16 +26,18 @@ from chaos.traffic.base import POLL_INTERVAL_S, Traffic
 from dynamo.arns import use_account
 from dynamo.throttling import THROTTLING_CODES
 from local.base.invocation import DATA_VARIABLE
+from local.base.processes import ProcessTable, identify
 from local.clients.request_log import Cursor, RequestLogs
 from local.control.access import URL_VARIABLE
 from local.data_dir import temporary
 from local.data_dir.folder import ClusterFolder
+from local.forking.forks import spawn
 from local.security.credentials import client_environment
 from local.seed.loading import load_seed
 from local.seed.model import Seed
+from local.temporary import janitor
 from local.temporary.command import cannot_run
 from local.temporary.environment import redirected
-from local.temporary.janitor import janitor
 from runtime.plurals import counted
 from runtime.texts import printable
 from testbed.harness.settings import HOST
@@ -88,7 +90,12 @@ class Application(Traffic):
         endpoint = f"{settings.scheme}://{HOST}:{server.sockets[0].getsockname()[1]}"
         environment = self._environment(endpoint) | {temporary.OWNER_VARIABLE: str(directory)}
         logs = RequestLogs(self._cluster)
-        with closing(server), closing(logs), janitor(directory), temporary.create(directory):
+        with (
+            closing(server),
+            closing(logs),
+            temporary.create(directory),
+            spawn(PIPE, janitor.__name__, str(directory)) as cleaner,
+        ):
             cursor = (await asyncio.to_thread(logs.read, last=1))["cursor"]
             (directory / "run").mkdir()
             try:
@@ -99,13 +106,15 @@ class Application(Traffic):
                 raise cannot_run(self._command[0], error) from error
             output = asyncio.create_task(self._read_output(process))
             try:
-                temporary.record_group(process.pid, directory)
+                if record := identify(temporary.COMMAND, process.pid):
+                    ProcessTable(directory / "run").add(record)
                 while process.returncode is None and not self._stopping.is_set():
                     cursor = await asyncio.to_thread(self._read_requests, logs, cursor, prefix)
                     await asyncio.sleep(POLL_INTERVAL_S)
             finally:
-                temporary.record_group(process.pid, directory)
-                await asyncio.to_thread(temporary.end_command, directory)
+                await asyncio.to_thread(temporary.record_group, process.pid, directory)
+                # The janitor searches for the processes, which is very slow here while the clients hold the GIL.
+                await asyncio.to_thread(cleaner.communicate)
                 await asyncio.wait([output], timeout=temporary.GRACE_S)
                 self._path.write_bytes(self._output)
             await asyncio.to_thread(self._read_requests, logs, cursor, prefix)

@@ -27,6 +27,7 @@ from chaos import scenario as scenarios
 from chaos.faults.registry import descriptions
 from chaos.injection import FaultServiceClients
 from chaos.report.page import HEADLINES, status_of, summary
+from chaos.report.titles import error_title
 from chaos.result import RunResult
 from chaos.runner import Run
 from chaos.saved import RunFolder
@@ -255,7 +256,7 @@ def _show(found: RunResult, folder: Path) -> None:
     out.print(check_table(found))
     out.print(total_table(found))
     for text, count in sorted(found.errors.items(), key=lambda entry: -entry[1])[:8]:
-        out.print(f"  {count:6} {escape(text)}")
+        out.print(f"  {count:6} {escape(error_title(text))}")
     show_longest_gap(out, found)
     if found.broke:
         out.print(f"[red]aborted[/]: {escape(found.broke)}", soft_wrap=True)
