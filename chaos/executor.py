@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 from chaos.arena import RunArena
 from chaos.faults.base import FaultState, Steps
-from chaos.result import FaultSpan
+from chaos.result import STORED_NAMES, FaultSpan
 from chaos.schedule import PlannedFault
 from chaos.targets.base import TargetError
 from chaos.victims import NoVictim, NoVictimYet
@@ -178,6 +178,9 @@ class Executor:
         running.ended_s = self._arena.now_s()
         outcome = "ended" if running.planned.fault.is_permanent else "healed"
         self._arena.emit("heal", f"{running.type_name} {running.state.subject} {outcome}")
+        fault = running.planned.fault
+        if sum(one.state.has_missed for one in self.done if one.planned.fault is fault) == fault.times:
+            self._report_problem(f"{running.state.subject} matched no request, so it tested nothing")
 
     def heal_all(self) -> None:
         """Heal all active faults and retry the unhealed ones, newest first."""
@@ -198,7 +201,7 @@ class Executor:
         known = sorted([*self.done, *self._running], key=lambda running: running.began_s)
         return [
             FaultSpan(
-                name=running.type_name,
+                name=STORED_NAMES.get(running.type_name, running.type_name),
                 victim=running.state.subject,
                 began_s=round(running.began_s, 3),
                 ended_s=round(running.ended_s if running.ended_s is not None else self._arena.now_s(), 3),

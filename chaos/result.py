@@ -19,6 +19,13 @@ from testbed.reports.timeline import LeaderChange as LeaderChange
 
 # The version of result.json. A file with another version is rejected instead of being misread.
 FORMAT = 1
+# Programs read result.json, so it keeps the older names of these faults. Reports show the current ones.
+STORED_NAMES = {
+    "clock": "clock_skew",
+    "fail-sync": "sync_failure",
+    "full-disk": "write_failure",
+    "slow-disk": "slow_sync",
+}
 # Expectations that a slow machine can miss although nothing is wrong.
 _TIMING = frozenset(
     (

@@ -13,6 +13,7 @@ from pydantic import Field, ValidationError
 from pydantic_core import ErrorDetails
 
 from chaos import victims
+from chaos.clients.session import TABLE
 from chaos.faults.base import ChaosFault
 from chaos.faults.membership import REPLACE_AFTER_MS_MAX, AddNode, LoseNode, RemoveNode
 from chaos.faults.regions import KillRegion
@@ -237,8 +238,9 @@ class Scenario(Section):
 
     @property
     def injected_errors(self) -> frozenset[str]:
-        """The error codes with which the scenario's own faults refuse requests."""
-        rules = [rule for rule in self.request_rules if rule.kind in ("error", "conflict")]
+        """The error codes with which the scenario's own faults refuse the requests of its own clients."""
+        own = [rule for rule in self.request_rules if (rule.table or TABLE).startswith(TABLE)]
+        rules = [rule for rule in own if rule.kind in ("error", "conflict")]
         return frozenset(rule.error if rule.kind == "error" else "TransactionConflictException" for rule in rules)
 
     @property

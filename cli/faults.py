@@ -98,9 +98,7 @@ class _Cluster:
 
     def inject(self, kind: Fault, values: Arguments) -> None:
         """Add a fault to the nodes' active rules. Raises InvalidFault, or CommandError if no node accepted it."""
-        # Isolating the same victim again replaces its rules, and so sets a new expiry.
-        is_whole = kind.name == "isolate" and (values["to"], values["direction"]) == (None, "both")
-        rule_id = f"az-{values['victim']}" if is_whole else secrets.token_hex(4)
+        rule_id = kind.zone_rule_id(values, self.settings.zones) or secrets.token_hex(4)
         zones = {node.id: node.az for node in self.settings.nodes}
         rules = kind.rules(values, zones, self.settings.routing_zones, rule_id)
 

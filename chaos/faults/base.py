@@ -100,6 +100,8 @@ class FaultState:
         # How the report describes the victims. If empty, their names are used.
         self.display_name = ""
         self.detail = ""
+        # Set by a fault for requests that matched none.
+        self.has_missed = False
         # The ids of the rules that were set, by node.
         self.rules: dict[str, list[str]] = {}
         # Any other data that `heal` needs.

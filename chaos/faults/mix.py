@@ -8,6 +8,7 @@ from typing import Any, ClassVar
 from pydantic import ValidationError, field_validator
 
 from chaos.faults.base import Arena, ChaosFault, FaultState, Steps
+from runtime.plurals import listed
 from topology.settings.error_messages import model_error_reason
 
 
@@ -49,7 +50,10 @@ class Mix(ChaosFault):
         return [self.make(values) for values in self.of]
 
     def inject(self, arena: Arena, state: FaultState) -> Steps | None:
-        state.chosen = self.make(arena.rng.choice(self.of))
+        values = arena.rng.choice(self.of)
+        if ignored := [f"`{key}`" for key in ("at", "for", "every", "times", "when_settled", "name") if key in values]:
+            arena.note(f"{values['fault']} ignores {listed(ignored)}, which the mix sets")
+        state.chosen = self.make(values)
         return state.chosen.inject(arena, state)
 
     def heal(self, arena: Arena, state: FaultState) -> None:

@@ -51,6 +51,8 @@ class LinkFault(RuleFault):
 
     def _others(self, arena: Arena, own: list[str]) -> list[str]:
         if self.to is not None:
+            if self.only != "all":
+                arena.note(f"{self.fault} ignores `only`, because `to` is set")
             return [name for name in arena.pick(self.to) if name not in own]
         view = arena.view()
         members = [*view.nodes, *view.routers] if self.only == "all" else getattr(view, self.only)

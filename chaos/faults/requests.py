@@ -30,7 +30,8 @@ class RequestFault(RuleFault):
     def inject(self, arena: Arena, state: FaultState) -> None:
         rule = self.rule()
         effect = rule.error if rule.kind == "error" else rule.kind
-        state.display_name = f"{effect} on {rule.operation or 'any operation'}"
+        place = "/".join(filter(None, (rule.table, rule.index)))
+        state.display_name = f"{effect} on {rule.operation or 'any operation'}" + (f" of {place}" if place else "")
         with _routers(arena) as routers:
             state.saved["rule"] = routers.add({**self.arguments(arena), "seconds": state.for_s + TTL_MARGIN_S})
 
@@ -38,7 +39,8 @@ class RequestFault(RuleFault):
         if "rule" in state.saved:
             with _routers(arena) as routers:
                 routers.remove(state.saved["rule"])
-                state.detail = f"injected into {counted(routers.injections(state.saved['rule']), 'request')}"
+                injections = routers.injections(state.saved["rule"])
+            state.detail, state.has_missed = f"injected into {counted(injections, 'request')}", not injections
             arena.note(f"{state.subject} was {state.detail}")
 
 

@@ -224,6 +224,7 @@ class Controller:
             values = (kind := find_fault(fault)).checked(given)
             if kind.victims == "requests":
                 return self.request_fault(**request_rule(values) | {"region": region})
+            values = {**values, "for": normalized(given).get("for") or faults.RULE_S}
             effect, once = faults.effect_of(kind, values, self._clusters[key].settings, f"test-{next(self._ids)}")
         except InvalidFault as error:
             raise CommandError(str(error), hint="see docs/reference/faults.md", exit_code=EXIT_USAGE) from error

@@ -98,7 +98,7 @@ def effect_of(kind: Fault, values: Arguments, settings: ClusterSettings, id: str
         return FaultEffect(killed=frozenset(processes_named(values["victim"], settings.zones))), {}
     zones = {node.id: node.az for node in settings.nodes}
     # A rule that has acted expires at once, because any unknown rule stops `heal` from waiting for the recovery.
-    rules = kind.rules({**values, "for": 0.001 if kind.acts_once else RULE_S}, zones, settings.routing_zones, id)
+    rules = kind.rules({**values, "for": 0.001 if kind.acts_once else values["for"]}, zones, settings.routing_zones, id)
     if kind.name == "pause":
         return FaultEffect(paused=frozenset(rules)), {}
     if kind.stops_node:

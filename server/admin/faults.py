@@ -55,11 +55,8 @@ def rules_for(request: Mapping[str, Any], targets: FaultTargets) -> RulesByNode:
     """Return the rules to send to each node for a fault request. Raises InvalidFault."""
     given = _from_action(request) if "action" in request else dict(request)
     fault = find_fault(given.pop("fault", None))
-    values, rule_id = fault.checked(given), secrets.token_hex(4)
-    is_on_all_links = (values.get("to"), values.get("only"), values.get("direction")) == (None, "all", "both")
-    if is_on_all_links and (victim := values["victim"]) not in (*targets.nodes, *targets.routers):
-        # The page recognizes the faults of a whole AZ by these ids.
-        rule_id = {"isolate": f"az-{victim}", "delay": f"slow-{victim}"}.get(fault.name, rule_id)
+    values = fault.checked(given)
+    rule_id = fault.zone_rule_id(values, (*targets.nodes, *targets.routers)) or secrets.token_hex(4)
     return fault.rules(values, targets.nodes, targets.routers, rule_id)
 
 

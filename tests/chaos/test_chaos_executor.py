@@ -209,3 +209,9 @@ def test_fault_is_healed_again_after_ctrl_c_interrupts_its_healing(story: list[s
         interrupted.run(0.0)
     interrupted.heal_all()
     assert (story, interrupted.unhealed) == (["inject a", "heal a", "heal a"], [])
+
+
+def test_the_result_keeps_the_released_name_of_a_renamed_fault() -> None:
+    one = executor((scripted([], "a").model_copy(update={"fault": "slow-disk"}), 0.01))
+    one.run(0.1)
+    assert [span.name for span in one.spans()] == ["slow_sync"]

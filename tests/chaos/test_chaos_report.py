@@ -447,3 +447,8 @@ def test_longest_gap_is_shown_with_its_fault_and_raft_events() -> None:
     assert "partition 1 succeeded for 100 ms, from 3.00 s to 3.10 s, during “kill n1 (az-a)”" in page.text
     assert HOSTILE in page.texts
     assert "Longest gap" not in Page(render(RESULT)).text, "earlier versions did not save when a gap began"
+
+
+def test_a_renamed_fault_is_shown_under_its_current_name() -> None:
+    page = render(replace(RESULT, faults=tuple(replace(one, name="slow_sync") for one in RESULT.faults)))
+    assert ("slow-disk" in page, "slow_sync" in page) == (True, False)

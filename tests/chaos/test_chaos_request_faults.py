@@ -21,14 +21,18 @@ faults:
   - {fault: request, kind: conflict, at: 0, for: 3}
   - {fault: request, kind: error, error: AccessDeniedException, at: 0, for: 3}
   - {fault: request, kind: lost-response, probability: 0.5, at: 0, for: 3}
+  - {fault: request, kind: throttle, table: misspelled, at: 0, for: 3}
 """
 
 
-def test_injected_errors_reach_the_clients_and_fail_no_check(tmp_path: Path) -> None:
+def test_injected_errors_reach_the_clients_and_only_a_fault_that_misses_fails_the_run(tmp_path: Path) -> None:
     (tmp_path / "a.yaml").write_text(SCENARIO)
     arguments = ["run", tmp_path / "a.yaml", "--json", "--report", tmp_path / "report"]
     done = subprocess.run([sys.executable, "-m", "chaos", *arguments], capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done
-    errors = str(json.loads(done.stdout)["errors"])
+    assert done.returncode == 1, done
+    result = json.loads(done.stdout)
+    (failed,) = [check for check in result["verdicts"] + result["expectations"] if not check["held"]]
+    assert failed["measured"] == "throttle on any operation of misspelled matched no request, so it tested nothing"
+    errors = str(result["errors"])
     for code in ("TransactionConflictException", "AccessDeniedException", "InternalServerError"):
         assert code in errors

@@ -15,6 +15,7 @@ from chaos import scenario, victims
 from chaos.faults.base import FaultState
 from chaos.targets.roster import Member
 from local.control.cluster import STALL_START_S
+from local.control.faults import effect_of
 from node.faults.injector import ACT_AFTER_S
 from node.faults.plan import FaultPlan, LinkEnd, check_rule
 from replication.transport.shaping import Direction
@@ -42,6 +43,7 @@ def in_scenario(fault: str, **given: Any) -> tuple[RulesByNode, FaultState]:
         pick=lambda text: victims.choose(text, view, rng),
         set_rules=rules.__setitem__,
         expect_exit=lambda *_, **__: None,
+        note=lambda text: state.saved.update(note=text),
         wait=lambda *_: (),
     )
     state.id = "test"
@@ -148,3 +150,26 @@ def test_typescript_declares_every_fault_and_its_own_parameters() -> None:
 
 def test_control_api_waits_until_a_stall_has_begun() -> None:
     assert STALL_START_S >= ACT_AFTER_S
+
+
+def test_a_scenario_says_which_keys_it_ignores():
+    assert "ignores `only`" in in_scenario("isolate", victim="n1", to="n2", only="routers")[1].saved["note"]
+    assert "ignores `for`" in in_scenario("mix", of=[{"fault": "isolate", "victim": "n1", "for": 3}])[1].saved["note"]
+
+
+def test_an_error_injected_into_another_table_excuses_none_of_the_scenarios_own():
+    fault = {"fault": "request", "kind": "error", "error": "AccessDeniedException"}
+    assert load(fault).injected_errors == {"AccessDeniedException"}
+    assert not load(fault | {"table": "orders"}).injected_errors
+
+
+def test_only_a_fault_of_all_links_marks_an_az_as_cut_off():
+    row = find_fault("isolate")
+    cases = ({"victim": "az-b"}, {"victim": "az-b", "only": "routers"}, {"victim": "n2"})
+    assert [row.zone_rule_id(row.checked(given), NODES) for given in cases] == ["az-az-b", "", ""]
+
+
+def test_a_timed_fault_of_a_test_expires_on_the_node_even_if_the_control_api_is_busy():
+    row, settings = find_fault("slow-disk"), SimpleNamespace(nodes=[SimpleNamespace(id="n1", az="a")], routing_zones={})
+    effect, _ = effect_of(row, row.checked({"victim": "n1", "ms": 1, "for": 5}), settings, "test")
+    assert effect.rules[0]["n1"][0].ttl_ms == 5000

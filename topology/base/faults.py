@@ -117,6 +117,17 @@ class Fault:
         values = {**values, "for_ms": round(values.get("for", 0) * 1000)}
         return {field: values[source] if isinstance(source, str) else source for field, source in self.fields.items()}
 
+    def zone_rule_id(self, values: Arguments, processes: Collection[str]) -> str:
+        """Return the fixed id of a fault that isolates or delays a whole AZ, or else "".
+
+        The console's map recognizes these ids, and repeating the fault replaces its rules.
+        """
+        is_on_all_links = (values.get("to"), values.get("only"), values.get("direction")) == (None, "all", "both")
+        prefix = {"isolate": "az", "delay": "slow"}.get(self.name)
+        return (
+            f"{prefix}-{values['victim']}" if prefix and is_on_all_links and values["victim"] not in processes else ""
+        )
+
     def rules(self, values: Arguments, nodes: Mapping[str, str], routers: Mapping[str, str], id: str) -> RulesByNode:
         """Build the rules for checked arguments. `nodes` and `routers` map ids to AZs. Raises InvalidFault."""
         zones, victim, effects = {**nodes, **routers}, values["victim"], self.effects(values)
@@ -148,7 +159,7 @@ _REQUEST_PARAMETERS: Final = (
     Parameter("region", str, "Select only requests to this region."),
     Parameter("skip", int, "Number of matching requests to let through first.", 0, default=0),
     Parameter("count", int, "Number of faults per router; 0 is no limit (default: 1, or 0 with a probability).", 0),
-    Parameter("probability", float, "Chance that a matching request fails.", 0, 1),
+    Parameter("probability", float, "Chance that a matching request fails; above 0.", 0, 1),
     Parameter("seed", int, "Seed for the probability.", default=0),
     Parameter("spare_retries", bool, "Let each retry or next page through.", default=False),
     Parameter("skip_writes", int, "stale-read, index-lag: writes that the read sees.", 0, default=0),
