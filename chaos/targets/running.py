@@ -6,9 +6,10 @@ paused: if the runner is killed, a janitor process restores the cluster.
 
 from __future__ import annotations
 
+import json
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import ExitStack, closing, suppress
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -43,9 +44,9 @@ class RunningTarget(LocalTarget):
         super().__init__(_AttachedCluster(folder), settings=folder.settings().model_dump(include={"archive"}))
         self._folder = folder
         self._cleanup = ExitStack()
-        self._claims: list[Sequence[str]] = []
+        self.claims: list[Sequence[str]] = []
         self._log_starts: dict[str, int] = {}
-        self._was_shut_down = False
+        self.stopped: set[str] = set()  # by the run, and not yet restarted
 
     def start(self) -> None:
         status = self._cluster.status()
@@ -65,7 +66,7 @@ class RunningTarget(LocalTarget):
         self._cleanup.callback(os.close, self._janitor_pipe)
         self._cleanup.callback(janitor.wait)
         self._cleanup.callback(janitor.kill)
-        self._cleanup.callback(self.restore, self._claims)
+        self._cleanup.callback(self.restore, self.stopped)
 
     def close(self) -> None:
         with closing(self.roster):
@@ -76,16 +77,25 @@ class RunningTarget(LocalTarget):
         with self._client(region) as client:
             if found := _tables(client, pattern):
                 raise TargetError(f"table {found[0]} already exists in {region}; omit --tables to use it as it is")
-        self._claims.append((region, pattern))
-        os.write(self._janitor_pipe, f"{region} {pattern}\n".encode())
+        self.claims.append((region, pattern))
+        self._inform_janitor()
 
-    def restore(self, claims: Sequence[Sequence[str]]) -> None:
-        """Resume or restart every member, then delete the tables of each (region, pattern) in `claims`."""
+    def _inform_janitor(self) -> None:
+        os.write(self._janitor_pipe, f"{json.dumps([self.claims, sorted(self.stopped)])}\n".encode())
+
+    def restore(self, names: Collection[str]) -> None:
+        """Resume every process, restart the current members among `names`, and delete the claimed tables."""
+        self._require_not_shut_down()
         for name in self._cluster.supervisor.running():
             with suppress(TargetError):  # it has just exited
                 self.resume(name)
-        self.start_processes([member.name for member in self.members])
-        for region, pattern in claims:
+        try:
+            super().start_processes([name for name in self._folder.settings().zones if name in names])
+        finally:
+            self._delete_tables()
+
+    def _delete_tables(self) -> None:
+        for region, pattern in self.claims:
             with self._client(region) as client:
                 for table in _tables(client, pattern):
                     _delete(client, table)
@@ -96,21 +106,31 @@ class RunningTarget(LocalTarget):
 
     def ended(self) -> Sequence[ProcessExit]:
         exits = super().ended()
-        if exits and not self._records:
-            self._was_shut_down = True
-            raise TargetError("the cluster was shut down during the run")
+        if exits:
+            self._require_not_shut_down()
         return exits
 
+    def _require_not_shut_down(self) -> None:
+        if not self._cluster.supervisor.running() and {member.name for member in self.members} - self.stopped:
+            tables = ", ".join(pattern for _, pattern in self.claims)
+            raise TargetError(f"the cluster was shut down, so it may still have the run's tables: {tables}")
+
     def start_processes(self, names: Sequence[str]) -> None:
-        if self._was_shut_down:
-            tables = ", ".join(pattern for _, pattern in self._claims)
-            raise TargetError(f"the cluster was shut down, so it still has the run's tables: {tables}")
+        self._require_not_shut_down()
         super().start_processes(names)
+        self.stopped.difference_update(names)
+        self._inform_janitor()
+
+    def discard_node(self, node: str) -> None:
+        super().discard_node(node)
+        self.stopped.discard(node)
 
     def _untrack(self, names: Sequence[str]) -> None:
         # `trizone up` exits with its last process, and then deletes a temporary cluster's data.
         if self._folder.supervisor() and self._cluster.supervisor.running() <= set(names):
             raise TargetError("stopping every process would end `trizone up`; start the cluster with --detach")
+        self.stopped.update(names)
+        self._inform_janitor()
         super()._untrack(names)
 
     def log_text(self, name: str) -> str:
@@ -137,5 +157,8 @@ def _delete(client: DynamoClient, table: str) -> None:
 
 if __name__ == "__main__":
     # The janitor. Its input ends when the runner dies.
-    left = [line.split() for line in sys.stdin]
-    RunningTarget(ClusterFolder(Path(sys.argv[1]))).restore(left)
+    target = RunningTarget(ClusterFolder(Path(sys.argv[1])))
+    for claims, stopped in map(json.loads, sys.stdin):
+        target.claims, target.stopped = claims, set(stopped)
+    # Restart every member, because a disk fault makes its victim exit on its own.
+    target.restore([member.name for member in target.members])

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+from chaos.faults.background import ArchiveAway
 from chaos.scenario import SECONDS_MAX, Scenario
 from chaos.targets.base import Target
 from chaos.targets.local import LocalTarget
@@ -60,6 +61,9 @@ class Choices:
             raise _refusal("cannot combine --load with a command", hint="choose one of them")
         if self.tables and not self.program:
             raise _refusal("--tables requires a command", hint="add your application after `--`")
+        if self.program and any(rule.count and not rule.table for rule in scenario.request_rules):
+            hint = "set the fault's `table` to one of your application's tables, or set `count: 0`"
+            raise _refusal("the scenario's own clients would use up a request fault's `count`", hint=hint)
         if self.against == "running":
             self._validate_running(scenario)
         elif self.data or self.allow_destructive:
@@ -73,11 +77,17 @@ class Choices:
             raise _refusal("the workloads regions, encryption and backups need a cluster of their own", hint=hint)
         if scenario.expect.node_exits:
             raise _refusal("cannot check `node_exits`: a running cluster's exit statuses are unknown", hint=hint)
+        if any(isinstance(part, ArchiveAway) for fault in scenario.faults for part in fault.parts):
+            raise _refusal("cannot move the archive of a running cluster", hint=hint)
         destructive = {part.fault for fault in scenario.faults for part in fault.parts if part.is_destructive}
         if destructive and not self.allow_destructive:
             reason = f"these faults can change your cluster permanently: {', '.join(sorted(destructive))}"
             raise _refusal(reason, hint=f"add --allow-destructive, or {hint}")
         settings = self.cluster.settings()
+        lost_s = settings.membership.replace_after_ms / 1000
+        if not self.allow_destructive and any(fault.for_ and fault.for_.high >= lost_s for fault in scenario.faults):
+            reason = f"a fault can last {lost_s:g} s, after which your cluster replaces an unreachable node's replicas"
+            raise _refusal(reason, hint=f"add --allow-destructive, or {hint}")
         if not settings.fault_injection.enabled:
             hint = f"restart the cluster with `{self.cluster.commands.up} --fault-injection`"
             raise _refusal("fault injection is off", hint=hint)

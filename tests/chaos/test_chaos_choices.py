@@ -59,6 +59,24 @@ def test_running_cluster_refuses_scenario(name: str, has_injection: bool, messag
             commands.run(name, against="running", data=cluster.data, report=tmp_path / "report")
 
 
+@pytest.mark.parametrize(
+    ("fault", "message"),
+    [
+        ("archive_away, for: 1", "cannot move the archive"),
+        ("kill, victim: n1, for: 1..300", "can last 300 s"),
+        ("request, kind: error, count: 2, for: 1", "would use up"),
+    ],
+)
+def test_unsafe_or_ineffective_fault_is_refused(fault: str, message: str, tmp_path: Path) -> None:
+    path = tmp_path / "mine.yaml"
+    head = "name: mine\nabout: Injects one fault.\nseconds: 5\nworkload: {probes: {}}\n"
+    path.write_text(f"{head}faults: [{{at: 1, fault: {fault}}}]")
+    with closing(LocalCluster(tmp_path)) as cluster:
+        cluster.resolve()
+        with pytest.raises(CommandError, match=message):
+            commands.run(str(path), ["true"], against="running", data=cluster.data, report=tmp_path / "report")
+
+
 def test_rerun_command_quotes_every_choice() -> None:
     flags = {"allow_destructive": True, "secure": False, "keep": False}
     choices = Choices("a", 7, "running", Path("my data"), load=None, tables=[Path("t")], program=["sh", "$x"], **flags)

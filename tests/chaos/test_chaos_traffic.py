@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import signal
+import socket
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -15,7 +16,10 @@ import psutil
 import pytest
 
 from chaos.saved import LOG_BYTES_MAX
+from chaos.targets.base import TargetError
+from chaos.targets.running import RunningTarget
 from local.base.processes import identify, module_command
+from local.data_dir.folder import ClusterFolder
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until
@@ -151,3 +155,31 @@ def test_signal_ends_the_command_and_restores_the_cluster(
         process.send_signal(number)
         assert process.communicate()[0] == ""
     wait_until(lambda: not identify("child", int(pid_file.read_text())), timeout_s=30, what="the child has exited")
+
+
+def test_tables_are_deleted_even_if_a_restart_fails(cluster: LocalCluster, running: tuple[object, ...]) -> None:
+    target = RunningTarget(ClusterFolder(cluster.data))
+    target.start()
+    target.claim_tables("us-east-1", "claimed")
+    make_table(cluster.dynamodb(), "claimed")
+    target.kill(["n3"])
+    with socket.create_server(target.grpc_address("n3")), pytest.raises(TargetError, match="n3"):
+        target.close()
+    cluster.start()
+
+
+def test_cleanup_does_not_restart_what_the_user_stopped(cluster: LocalCluster, running: tuple[object, ...]) -> None:
+    target = RunningTarget(ClusterFolder(cluster.data))
+    target.start()
+    cluster.kill("n3")
+    target.close()
+    assert "n3" not in cluster.supervisor.running()
+    cluster.start()
+
+    target.start()
+    target.kill(["n1"])
+    cluster.supervisor.kill_all()
+    with pytest.raises(TargetError, match="was shut down"):
+        target.close()
+    assert not cluster.supervisor.running()
+    cluster.start()
