@@ -174,6 +174,18 @@ def test_a_shell_completes_commands_and_values(tmp_path: Path) -> None:
     assert complete("trizone chaos run kill-l", tmp_path) == ["kill-leader"]
 
 
+def first_line_of(*words: object) -> str:
+    """Run an endless command as `| head -1` would. It must notice that its reader has gone."""
+    with subprocess.Popen([Path(sys.executable).with_name("trizone"), *words], stdout=subprocess.PIPE) as process:
+        try:
+            line = process.stdout.readline().decode()
+            process.stdout.close()
+            process.wait(30)
+        finally:
+            process.kill()
+    return line
+
+
 @pytest.mark.cluster
 @pytest.mark.fast
 def test_examples_work_on_a_running_cluster(shared_cluster: LocalCluster) -> None:
@@ -181,6 +193,9 @@ def test_examples_work_on_a_running_cluster(shared_cluster: LocalCluster) -> Non
     for leaf in leaves(tree()):
         for example in leaf.examples if leaf.path in HARMLESS else ():
             words = shlex.split(example)[1:]
+            if "--watch" in words:
+                assert "partition 1: " in first_line_of(*words, "--data", shared_cluster.data)
+                continue
             has_folder = any("--data" in parameter.opts for parameter in leaf.command.params)
             ended = run_trizone(*words, *(["--data", shared_cluster.data] if has_folder else []))
             assert (ended.code, ended.err) == (0, ""), example

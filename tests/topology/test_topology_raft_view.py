@@ -108,6 +108,7 @@ def test_an_injected_clock_fault_does_not_shift_events():
         ({0: "leader_lost", 0.1: "leader_lost", 0.2: "elected", 0.4: "transfer", 9: "truncated"}, [3, 1, 1]),
         pytest.param({0: "transfer", 0.1: "following", 0.2: "leader_lost"}, [2, 1], id="the winner was killed"),
         pytest.param({0: "leader_lost", 20: "started", 25: "elected"}, [3], id="there was no majority for a while"),
+        pytest.param({0: "stepped_down", 20: "started", 25: "elected"}, [3], id="the leader lost its followers"),
     ],
 )
 def test_an_incident_holds_one_election_with_its_cause(kinds, sizes):

@@ -66,7 +66,7 @@ def incidents(lines: Iterable[EventLine]) -> list[list[EventLine]]:
         # A winner that was killed has lost its events, so only its followers show that the election ended.
         is_decided = not kinds.isdisjoint(("elected", "following"))
         is_cause = line.kind in ("leader_lost", "transfer")
-        awaits_leader = not (is_decided or is_cause or kinds.isdisjoint(("leader_lost", "vote")))
+        awaits_leader = not (is_decided or is_cause or kinds.isdisjoint(("leader_lost", "stepped_down", "vote")))
         is_later = not groups or line.at_s - groups[-1][-1].at_s > _INCIDENT_GAP_S
         if (is_decided and is_cause) or (is_later and not awaits_leader):
             groups.append([])

@@ -74,7 +74,8 @@ function logRow({ first, last, cells }, replicas) {
 
 function incident(lines) {
   const won = lines.findLast(({ kind }) => kind === "elected");
-  const cause = lines.findLast(({ kind, at_s: atS }) => ["leader_lost", "transfer"].includes(kind) && atS <= won?.at_s);
+  const cause = lines.findLast(({ kind, at_s: atS }) => ["leader_lost", "transfer"].includes(kind) && atS <= won?.at_s)
+    ?? (lines[0].kind === "stepped_down" && lines[0]);
   // The first leader of a partition that a split created needs no votes.
   const heading = won && `${won.node} ${lines.some(({ kind }) => kind === "vote") ? "won the election for" : "leads"} term ${won.term}`;
   const time = (atMs) => h("time", {}, `${when(atMs)}.${String(atMs % 1000).padStart(3, "0")}`);
