@@ -12,6 +12,7 @@ import sys
 from datetime import datetime
 
 from rich.console import Console, RenderableType
+from rich.file_proxy import FileProxy
 from rich.markup import escape
 
 from local.base.text_tables import UNLIMITED_WIDTH
@@ -34,6 +35,9 @@ err = QuietConsole(highlight=False, stderr=True, soft_wrap=True)
 
 def show(console: Console, thing: RenderableType = "", *, soft_wrap: bool | None = None) -> None:
     """Print a line or a table. After a write error (EPIPE, EIO), discard all further output to this console."""
+    if console is err and err.is_terminal and isinstance(sys.stderr, FileProxy):
+        # A live table is on the terminal. Only its own console can print above it without leaving a piece behind.
+        console, soft_wrap = out, True
     try:
         console.print(thing, soft_wrap=soft_wrap)
     except (OSError, ValueError):
