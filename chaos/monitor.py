@@ -44,6 +44,7 @@ class Monitor(LeaderLog):
         self._lock = threading.Lock()
         self._thread = threading.Thread(target=self._run, name="monitor", daemon=True)
         self._zero_s = time.monotonic()
+        self._has_begun = False
         self._terms_before: dict[int, int] = {}
         self._faults = FaultLog()
         self._routers: RouterWatch | None = None
@@ -59,13 +60,14 @@ class Monitor(LeaderLog):
         self._thread.start()
 
     def begin(self, zero_s: float) -> None:
-        """Measure times from the monotonic time `zero_s`, and count elections from now on."""
+        """Measure times from the monotonic time `zero_s`, and record elections, moves and splits from now on."""
         with self._lock:
             moved_s = zero_s - self._zero_s
-            self._zero_s = zero_s
+            self._zero_s, self._has_begun = zero_s, True
             self.changes = [replace(change, at_s=round(change.at_s - moved_s, 3)) for change in self.changes]
             self._terms_before = dict(self.terms)
             self._faults = FaultLog()
+            self.split_log.note(self._target.roster.layout, 0.0)
         # The routers are found through the data directory, which containers do not share.
         if self._target.kind != "compose":
             self._routers = RouterWatch(ClusterFolder(self._target.fault_token_path().parent), zero_s, self._ending)
@@ -130,8 +132,9 @@ class Monitor(LeaderLog):
 
     def _note(self, status: ClusterStatus) -> None:
         at_s = round(time.monotonic() - self._zero_s, 3)
-        self.move_log.note(self._target.roster.layout, at_s)
-        self.split_log.note(self._target.roster.layout, at_s)
+        if self._has_begun:
+            self.move_log.note(self._target.roster.layout, at_s)
+            self.split_log.note(self._target.roster.layout, at_s)
         self._faults.note_nodes(status.nodes, at_s, ignored_ids=("chaos-",))
         self.note_leaders(status.partitions, at_s)
         for row in status.partitions:

@@ -24,19 +24,22 @@ SPLIT_GRACE_S = 1.0
 class SplitLog:
     def __init__(self, emit: Callable[[str], None]) -> None:
         self._emit = emit
+        self._parents: dict[int, int] = {}
         self.by_child: dict[int, Split] = {}
 
     def note(self, layout: pb.Catalog, at_s: float) -> None:
+        """Record the splits since the previous layout. Those in the first layout happened before the run."""
+        known, self._parents = self._parents, self._parents | {one.id: one.parent for one in layout.partitions}
         for one in layout.partitions:
-            if one.parent and one.id not in self.by_child:
+            if known and one.parent and one.id not in known:
                 reason = REASONS.get(one.reason, "unknown")
                 self.by_child[one.id] = Split(parent=one.parent, child=one.id, reason=reason, at_s=at_s)
                 self._emit(f"partition {one.parent} split, and its upper half is partition {one.id} ({reason})")
 
     def founder_of(self, partition: int) -> int:
-        """Return the partition that covered this partition's range when the run began."""
-        while partition in self.by_child:
-            partition = self.by_child[partition].parent
+        """Return the partition that covered this partition's range when the cluster was created."""
+        while parent := self._parents.get(partition):
+            partition = parent
         return partition
 
 

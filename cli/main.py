@@ -133,7 +133,7 @@ COMMANDS = {
         Command(
             "chaos",
             "cli.chaos.commands:app",
-            "Inject faults into a temporary cluster and check the results that clients get.",
+            "Inject faults into a cluster and check the results that clients get.",
         ),
         Command("history", "cli.history:history", "Check recorded histories of client requests and responses."),
         Command(

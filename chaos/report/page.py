@@ -12,6 +12,7 @@ from chaos.report import figures, regions
 from chaos.report.titles import error_title, limit_text, title_of
 from chaos.result import STORED_NAMES, FaultSpan, Gap, RunResult
 from chaos.splits import AROUND_S
+from runtime.plurals import listed
 from testbed.histories.percentiles import percentile
 from testbed.reports.page import draw
 from testbed.reports.timeline import COLORS
@@ -104,7 +105,7 @@ def longest_gap_text(result: RunResult) -> str | None:
     when = [f"{'after' if fault.ended_s < gap.began_s else 'during'} “{fault.name} {fault.victim}”" for fault in faults]
     return (
         f"No {title_of(gap.kind)} probe of partition {gap.partition} succeeded for {gap.ms:,.0f} ms, "
-        f"from {gap.began_s:.2f} s to {ended_s:.2f} s, {' and '.join(dict.fromkeys(when))}."
+        f"from {gap.began_s:.2f} s to {ended_s:.2f} s, {listed(list(dict.fromkeys(when)))}."
     )
 
 

@@ -45,4 +45,5 @@ def limit_text(wanted: str) -> str:
 def error_title(label: str) -> str:
     """Reword a key of `RunResult.errors`, such as `eventual 503 ServiceUnavailable`."""
     kind, _, reason = label.partition(" ")
+    reason = reason.replace("too many before it have no answer", "too many requests were already in flight")
     return f"{title_of(kind)}: {reason.replace('no answer', 'no response')}"

@@ -63,7 +63,7 @@ app = typer.Typer(
     add_completion=False,
     pretty_exceptions_enable=False,
     rich_markup_mode="rich",
-    help="Inject faults into a temporary cluster and check the results that clients get.",
+    help="Inject faults into a cluster and check the results that clients get.",
 )
 out = Console(highlight=False, width=None if sys.stdout.isatty() else PIPE_COLUMNS)
 err = Console(highlight=False, stderr=True)

@@ -40,12 +40,21 @@ def test_a_scenario_that_cannot_work_is_refused(text, reason):
 def test_each_split_is_recorded_once_and_leads_back_to_its_founder():
     said, layout = [], pb.Catalog(partitions=[pb.Partition(id=1), pb.Partition(id=2)])
     log = SplitLog(said.append)
+    log.note(layout, 0)
     for at_s, (child, parent) in enumerate([(3, 2), (4, 3)]):
         layout.partitions.add(id=child, parent=parent, reason=pb.SPLIT_BY_SIZE)
         log.note(layout, at_s)
     assert [(one.child, one.at_s, one.reason) for one in log.by_child.values()] == [(3, 0, "size"), (4, 1, "size")]
     assert len(said) == 2
     assert [log.founder_of(partition) for partition in (1, 2, 3, 4)] == [1, 2, 2, 2]
+
+
+def test_a_split_before_the_run_is_not_reported_but_leads_back_to_its_founder():
+    said, layout = [], pb.Catalog(partitions=[pb.Partition(id=1), pb.Partition(id=2, parent=1)])
+    log = SplitLog(said.append)
+    for seen in (pb.Catalog(), layout, layout):
+        log.note(seen, 0)
+    assert (said, log.by_child, log.founder_of(2)) == ([], {}, 1)
 
 
 def test_throttling_is_counted_on_each_side_of_the_split_of_the_hot_partition():
