@@ -1,4 +1,4 @@
-"""Messages on standard error while a live table is shown, as in `status --watch`, `load run` and `chaos run`."""
+"""Messages on standard error while a live table is shown, as in `status --watch` and `load run`."""
 
 import os
 import pty
