@@ -13,7 +13,7 @@ from datetime import datetime
 
 from rich.console import Console, RenderableType
 from rich.file_proxy import FileProxy
-from rich.markup import escape
+from rich.text import Text
 
 from local.base.text_tables import UNLIMITED_WIDTH
 
@@ -29,8 +29,9 @@ class QuietConsole(Console):
         raise
 
 
-out = QuietConsole(highlight=False, width=None if sys.stdout.isatty() else PIPE_COLUMNS)
-err = QuietConsole(highlight=False, stderr=True, soft_wrap=True)
+# With emoji enabled, rich would replace the `:id:` in a key such as `user:id:1`.
+out = QuietConsole(highlight=False, emoji=False, width=None if sys.stdout.isatty() else PIPE_COLUMNS)
+err = QuietConsole(highlight=False, emoji=False, stderr=True, soft_wrap=True)
 
 
 def show(console: Console, thing: RenderableType = "", *, soft_wrap: bool | None = None) -> None:
@@ -56,12 +57,12 @@ def discard_output(console: Console) -> None:
 
 def say(text: str) -> None:
     """Print a line of plain text to standard output. Never raises."""
-    show(out, escape(text), soft_wrap=True)
+    show(out, Text(text), soft_wrap=True)
 
 
 def note(text: str) -> None:
     """Print a line of plain text to standard error, so that it stays out of machine-readable output. Never raises."""
-    show(err, escape(text), soft_wrap=True)
+    show(err, Text(text), soft_wrap=True)
 
 
 def clock_time(unix_s: float) -> str:

@@ -15,7 +15,7 @@ import typer
 from rich.markup import escape
 from rich.text import Text
 
-from cli.console import out, show
+from cli.console import out, say, show
 from cli.options import JsonOption
 from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError
 from runtime.plurals import counted
@@ -116,9 +116,9 @@ def _document(loaded: History, findings: HistoryFindings) -> dict[str, Any]:
 def _show(loaded: History, findings: HistoryFindings) -> None:
     header = loaded.header
     named = [counted(len(loaded.calls), "call"), header.scenario, "" if header.seed is None else f"seed {header.seed}"]
-    show(out, escape(", ".join(part for part in named if part)))
+    say(", ".join(part for part in named if part))
     if header.command:
-        show(out, escape(f"recorded by: {header.command}"), soft_wrap=True)
+        say(f"recorded by: {header.command}")
     if not loaded.is_complete:
         show(
             out,
@@ -129,4 +129,4 @@ def _show(loaded: History, findings: HistoryFindings) -> None:
     if not findings.findings:
         show(out, "[yellow]there is nothing to check[/yellow]")
     if findings.sessions.total.reads:
-        show(out, escape(f"eventually consistent reads:\n{to_text(findings.sessions)}"), soft_wrap=True)
+        say(f"eventually consistent reads:\n{to_text(findings.sessions)}")

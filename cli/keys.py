@@ -110,8 +110,7 @@ def _save(settings: ClusterSettings, router: RouterSettings, cluster_id: str) ->
 
 
 def _show(report: Json) -> None:
-    # As Text, because rich would turn a key such as `user:id:1` into an emoji.
-    show(out, Text(report["sentence"]), soft_wrap=True)
+    say(report["sentence"])
     if report["finding"]["state"] == "idle":
         return
     flows = [(_name(report, one), kind, one[kind]) for one in report["resources"] for kind in _KINDS]

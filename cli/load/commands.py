@@ -20,7 +20,7 @@ from pathlib import Path
 import typer
 from rich.markup import escape
 
-from cli.console import err, out, say, show
+from cli.console import note, out, say, show
 from cli.load.display import show_comparison, show_result
 from cli.load.options import (
     ClientsOption,
@@ -234,12 +234,12 @@ def _run_with_display(plan: LoadPlan, folder: ClusterFolder, *, quiet: bool) -> 
         hint = f"check the cluster with `{TRIZONE} status{folder.option}`, or run `{TRIZONE} up{folder.up_option}`"
         raise CommandError(str(error), hint=hint if "not sent" in str(error) else "") from error
     except asyncio.CancelledError:
-        _warn("interrupted before anything was measured")
+        note("interrupted before anything was measured")
         raise InterruptedByUser from None
 
 
 async def _run(plan: LoadPlan, *, quiet: bool) -> LoadResult:
-    one = Run(plan, _warn)
+    one = Run(plan, note)
     task = asyncio.create_task(one.run())
 
     def end() -> None:
@@ -268,11 +268,6 @@ def _keys_command(run: Run) -> str:
         return ""
     region = "" if run.table_region == region_in(folder, "") else f" --region {run.table_region}"
     return f"{TRIZONE} keys {run.plan.table}{region}{folder.option}"
-
-
-def _warn(text: str) -> None:
-    # Use standard error, because standard output may be JSON.
-    show(err, escape(text))
 
 
 def _make_folder(folder: Path) -> None:

@@ -1,4 +1,4 @@
-"""Messages on standard error while a live table is shown, as in `status --watch` and `load run`."""
+"""Terminal output: users' text is printed unchanged, and messages appear above a live table."""
 
 import os
 import pty
@@ -6,6 +6,9 @@ import subprocess
 import sys
 
 import pytest
+
+from cli.console import err, note, out, say, show
+from local.base.text_tables import FittedTable
 
 pytestmark = pytest.mark.integration
 
@@ -37,3 +40,21 @@ def test_a_redirected_message_stays_off_the_terminal():
     shown, redirected = run_on_terminal(subprocess.PIPE)
     assert b"message" not in shown
     assert redirected == b"message\n"
+
+
+@pytest.mark.parametrize("text", ["user:id:1", "[red]a[/]", r"a\[1]", "directory\\"])
+def test_plain_text_is_printed_unchanged(text, capsys):
+    say(text)
+    note(text)
+    assert capsys.readouterr() == (f"{text}\n", f"{text}\n")
+
+
+@pytest.mark.parametrize("console", [out, err], ids=["stdout", "stderr"])
+def test_emoji_names_are_not_replaced_in_tables_or_markup(console, capsys):
+    table = FittedTable("key")
+    table.add_row("user:id:1")
+    show(console, table)
+    show(console, "[bold]user:id:2[/]")
+    printed = "".join(capsys.readouterr())
+    assert "user:id:1" in printed
+    assert "user:id:2" in printed
