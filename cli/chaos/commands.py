@@ -10,8 +10,8 @@ import random
 import shlex
 import shutil
 import signal
-import sys
 import tempfile
+from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
@@ -19,7 +19,6 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from rich.console import Console
 from rich.markup import escape
 
 from chaos import result as results
@@ -41,7 +40,7 @@ from chaos.traffic.base import Traffic
 from cli.chaos.choices import TARGETS, Choices
 from cli.chaos.progress import ChaosDisplay, check_table, move_table, show_longest_gap, total_table
 from cli.completion import completer_for
-from cli.console import PIPE_COLUMNS
+from cli.console import note, out, say, show
 from cli.options import JsonOption
 from cli.safe_interrupt import interrupt
 from local.base.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, CommandError, unknown_choice
@@ -65,8 +64,6 @@ app = typer.Typer(
     rich_markup_mode="rich",
     help="Inject faults into a cluster and check the results that clients get.",
 )
-out = Console(highlight=False, width=None if sys.stdout.isatty() else PIPE_COLUMNS)
-err = Console(highlight=False, stderr=True)
 
 
 @app.command("list")
@@ -85,11 +82,11 @@ def list_scenarios(as_json: JsonOption = False) -> None:
     table = FittedTable(*headings, title="scenarios", numbers=("seconds",), wraps=("description",))
     for found in built_in:
         table.add_row(found.name, f"{found.seconds:g}", escape(found.about))
-    out.print(table)
+    show(out, table)
     faults = FittedTable("fault", "description", title="faults", wraps=("description",))
     for word, does in kinds.items():
         faults.add_row(word, escape(does))
-    out.print(faults)
+    show(out, faults)
 
 
 ScenarioArgument = Annotated[
@@ -163,11 +160,11 @@ def run(
     work = Path(tempfile.mkdtemp(prefix="trizone-chaos-"))
     try:
         target = _target(work, scenario, choices)
-        traffic = choices.traffic(scenario, target, folder, _note)
+        traffic = choices.traffic(scenario, target, folder, note)
         _make_folder(folder)
         found = run_with_display(scenario, choices, target, traffic, folder, quiet=as_json)
     except KeyboardInterrupt:
-        _show_interrupted(folder, err if as_json else out)
+        _show_interrupted(folder, note if as_json else say)
         raise typer.Exit(EXIT_INTERRUPTED) from None
     finally:
         if not keep:
@@ -177,7 +174,7 @@ def run(
     else:
         _show(found, folder)
         if keep:
-            out.print(f"cluster   {work}", soft_wrap=True)
+            say(f"cluster   {work}")
     if not found.passed:
         raise typer.Exit(EXIT_FAILED)
 
@@ -217,7 +214,7 @@ def run_with_display(
     raise_open_files(OPEN_FILES_WANTED)
     progress = ChaosDisplay(out, quiet=quiet)
     rules = FaultServiceClients(target) if scenario.needs_injection else None
-    on_started = partial(_show_consoles, err if quiet else out)
+    on_started = partial(_show_consoles, note if quiet else say)
     one = Run(
         scenario,
         choices.seed,
@@ -230,7 +227,7 @@ def run_with_display(
         traffic=traffic,
     )
     if not quiet:
-        out.print(f"[bold]{scenario.name}[/], seed {choices.seed}: {escape(scenario.about)}", soft_wrap=True)
+        show(out, f"[bold]{scenario.name}[/], seed {choices.seed}: {escape(scenario.about)}", soft_wrap=True)
     progress.watch(one.live)
     # These signals end a run as Ctrl-C does: all faults are healed and all processes are stopped first.
     previous = {number: signal.signal(number, interrupt) for number in (signal.SIGTERM, signal.SIGHUP)}
@@ -242,50 +239,50 @@ def run_with_display(
         progress.end()
 
 
-def _show_consoles(console: Console, target: Target) -> None:
+def _show_consoles(print_line: Callable[[str], None], target: Target) -> None:
     """Print every router's console, because a fault may kill any one of them."""
     settings = target.roster.settings
-    console.print(f"console   {escape(' or '.join(map(settings.console_of, settings.routers)))}", soft_wrap=True)
+    print_line(f"console   {' or '.join(map(settings.console_of, settings.routers))}")
     if isinstance(target, LocalTarget):
-        console.print(f"data      {escape(str(target.data))}", soft_wrap=True)
+        print_line(f"data      {target.data}")
 
 
 def _show(found: RunResult, folder: Path) -> None:
     if found.moves:
-        out.print(move_table(found))
-    out.print(check_table(found))
-    out.print(total_table(found))
+        show(out, move_table(found))
+    show(out, check_table(found))
+    show(out, total_table(found))
     for text, count in sorted(found.errors.items(), key=lambda entry: -entry[1])[:8]:
-        out.print(f"  {count:6} {escape(error_title(text))}")
+        say(f"  {count:6} {error_title(text)}")
     show_longest_gap(out, found)
     if found.broke:
-        out.print(f"[red]aborted[/]: {escape(found.broke)}", soft_wrap=True)
+        show(out, f"[red]aborted[/]: {escape(found.broke)}", soft_wrap=True)
     status = status_of(found)
-    out.print(f"[bold {STATUS_COLOURS.get(status, 'yellow')}]{HEADLINES[status]}[/]")
+    show(out, f"[bold {STATUS_COLOURS.get(status, 'yellow')}]{HEADLINES[status]}[/]")
     for subject, verdict, explanation in summary(found):
-        out.print(f"  {subject:<12} {verdict}{': ' if explanation else ''}{escape(explanation)}", soft_wrap=True)
-    _show_added_nodes(found, out)
-    out.print(f"result    {folder / RunFolder.RESULT}", soft_wrap=True)
+        say(f"  {subject:<12} {verdict}{': ' if explanation else ''}{explanation}")
+    _show_added_nodes(found, say)
+    say(f"result    {folder / RunFolder.RESULT}")
     if (folder / RunFolder.REPORT).exists():
-        out.print(f"report    {folder / RunFolder.REPORT}", soft_wrap=True)
+        say(f"report    {folder / RunFolder.REPORT}")
     if found.traffic_file:
-        out.print(f"output    {folder / found.traffic_file}", soft_wrap=True)
-    out.print(f"seed      {found.seed}")
-    out.print(f"rerun     {found.command}", markup=False, emoji=False, soft_wrap=True)
+        say(f"output    {folder / found.traffic_file}")
+    say(f"seed      {found.seed}")
+    say(f"rerun     {found.command}")
 
 
-def _show_interrupted(folder: Path, console: Console) -> None:
-    console.print(f"interrupted; partial results are in {folder}")
+def _show_interrupted(folder: Path, print_line: Callable[[str], None]) -> None:
+    print_line(f"interrupted; partial results are in {folder}")
     # There is no result if the run was interrupted before it began.
     with suppress(OSError, ResultUnreadable):
-        _show_added_nodes(results.load(folder / RunFolder.RESULT), console)
+        _show_added_nodes(results.load(folder / RunFolder.RESULT), print_line)
 
 
-def _show_added_nodes(found: RunResult, console: Console) -> None:
+def _show_added_nodes(found: RunResult, print_line: Callable[[str], None]) -> None:
     if found.added_nodes:
         nodes = ", ".join(f"{node} in {az}" for node, az in found.added_nodes.items())
         where = "your" if found.cluster.against == RunningTarget.kind else "the run's temporary"
-        console.print(f"added     {escape(nodes)} (in {where} cluster)", soft_wrap=True)
+        print_line(f"added     {nodes} (in {where} cluster)")
 
 
 def _scenario(what: str) -> Scenario:
@@ -346,18 +343,13 @@ def _target(folder: Path, scenario: Scenario, choices: Choices) -> Target:
     if choices.against == RunningTarget.kind:
         return RunningTarget(choices.cluster)
     if choices.against == ComposeTarget.kind:
-        return ComposeTarget(folder, settings=settings_of(scenario), say=_note)
+        return ComposeTarget(folder, settings=settings_of(scenario), say=note)
     # The cluster is temporary, so it must neither create nor rotate the user's root key.
     security = {**(scenario.settings.get("security") or {}), "root_key_file": str(folder.resolve() / "root.key")}
     settings = settings_of(scenario) | {"security": security}
     if scenario.workload.regions is not None:
         return RegionsTarget(folder, scenario.workload.regions.names, settings=settings, secure=choices.secure)
     return LocalTarget(folder, settings=settings, secure=choices.secure)
-
-
-def _note(text: str) -> None:
-    # Use standard error, because standard output may be JSON.
-    err.print(escape(text), soft_wrap=True)
 
 
 def settings_of(scenario: Scenario) -> dict[str, object]:

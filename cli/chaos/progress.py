@@ -16,6 +16,7 @@ from chaos.report.page import longest_gap_text
 from chaos.report.titles import limit_text, title_of
 from chaos.result import Event, RunResult
 from chaos.runner import RunProgress
+from cli.console import show
 from local.base.text_tables import FittedTable
 from testbed.histories.percentiles import percentile
 from testbed.reports.timeline import lane_name
@@ -50,7 +51,7 @@ class ChaosDisplay:
     def event(self, event: Event) -> None:
         if not self._quiet:
             colour = COLOURS.get(event.kind, "dim")
-            self._console.print(f"[{colour}]{event.at_s:8.2f} s  {escape(event.text)}[/]", soft_wrap=True)
+            show(self._console, f"[{colour}]{event.at_s:8.2f} s  {escape(event.text)}[/]", soft_wrap=True)
 
     def _render(self) -> RenderableType:
         live = self._live
@@ -108,7 +109,7 @@ def show_longest_gap(console: Console, result: RunResult) -> None:
         lines = [f"{event.at_s:8.2f} s  {event.text}" for event in result.gap_events]
         if len(lines) > GAP_EVENTS_SHOWN_MAX:
             lines[GAP_EVENTS_SHOWN_MAX // 2 : -GAP_EVENTS_SHOWN_MAX // 2] = [f"{'...':>10}  (more in the report)"]
-        console.print(escape("\n".join([f"Longest gap: {text}", *lines])), soft_wrap=True)
+        show(console, escape("\n".join([f"Longest gap: {text}", *lines])), soft_wrap=True)
 
 
 def total_table(result: RunResult) -> FittedTable:

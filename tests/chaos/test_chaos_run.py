@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import json
 import os
+import pty
 import signal
 import subprocess
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
+from typing import IO
 
 import pytest
 from typer.testing import CliRunner
@@ -37,7 +41,7 @@ UNREACHABLE_MS = 600_000
 SCENARIO = """\
 name: short
 about: Kills the leader of a partition, then cuts another one off from everybody.
-seconds: 9
+seconds: 5
 settings: {partitions: {count: 3}}
 workload:
   registers: {clients: 4}
@@ -47,8 +51,8 @@ workload:
   eventual: {each: 1}
   probes: {}
 faults:
-  - {fault: kill, victim: leader of partition 3, at: 1, for: 1, name: first}
-  - {fault: isolate, victim: other than first, at: 6, for: 1.5}
+  - {fault: kill, victim: leader of partition 3, at: 0.5, for: 1, name: first}
+  - {fault: isolate, victim: other than first, at: 3.5, for: 1.5}
 expect:
   write_gap_ms: {max: %d}
 """
@@ -121,23 +125,34 @@ def test_a_promise_that_is_not_kept_fails_the_run_and_keeps_the_logs(tmp_path: P
     assert not processes_below(tmp_path)
 
 
-@pytest.mark.parametrize(
-    ("number", "is_early"),
-    [
-        pytest.param(signal.SIGINT, False, id="Ctrl-C during a fault"),
-        pytest.param(signal.SIGTERM, False, id="SIGTERM during a fault"),
-        pytest.param(signal.SIGINT, True, id="Ctrl-C while the cluster starts"),
-    ],
-)
-def test_an_interrupted_run_heals_and_leaves_nothing(tmp_path: Path, number: signal.Signals, is_early: bool) -> None:
+@contextmanager
+def long_run(tmp_path: Path, output: IO[bytes]) -> Iterator[subprocess.Popen[bytes]]:
+    """Start a run of one minute, which the test must interrupt."""
     path = tmp_path / "short.yaml"
     restoring = SCENARIO.replace("  sets: {clients: 2}", "  transfers: {clients: 1}\n  backups: {every_ms: 2000}")
-    path.write_text(restoring.replace("seconds: 9", "seconds: 60") % UNREACHABLE_MS)
+    path.write_text(restoring.replace("seconds: 5", "seconds: 60") % UNREACHABLE_MS)
     command = [sys.executable, "-m", "chaos", "run", str(path), "--seed", "7", "--report", str(tmp_path / "report")]
-    log = (tmp_path / "output").open("wb")
-    environment = {**os.environ, "TMPDIR": str(tmp_path), "PYTHONUNBUFFERED": "1"}
-    child = subprocess.Popen(command, cwd=ROOT, stdout=log, stderr=subprocess.STDOUT, env=environment)
-    try:
+    environment = {**os.environ, "TMPDIR": str(tmp_path), "PYTHONUNBUFFERED": "1", "TERM": "xterm"}
+    with subprocess.Popen(command, cwd=ROOT, stdout=output, stderr=output, env=environment) as child:
+        output.close()
+        try:
+            yield child
+        finally:
+            child.kill()
+
+
+def assert_saved_and_cleaned_up(tmp_path: Path, *, faults: int) -> None:
+    found = json.loads((tmp_path / "report" / RunFolder.RESULT).read_bytes())
+    assert found["broke"] == "interrupted"
+    assert (tmp_path / "report" / RunFolder.REPORT).exists()
+    assert [fault["ended_s"] >= fault["began_s"] for fault in found["faults"]] == [True] * faults
+    assert not processes_below(tmp_path)
+    assert not list(tmp_path.glob("trizone-chaos-*")), "the cluster's folder is removed"
+
+
+@pytest.mark.parametrize("is_early", [False, True], ids=["during a fault", "while the cluster starts"])
+def test_ctrl_c_heals_all_faults_and_leaves_nothing(tmp_path: Path, is_early: bool) -> None:
+    with long_run(tmp_path, (tmp_path / "output").open("wb")) as child:
         wait_until(
             lambda: (
                 b"kill n" in (tmp_path / "output").read_bytes()
@@ -147,21 +162,23 @@ def test_an_interrupted_run_heals_and_leaves_nothing(tmp_path: Path, number: sig
             timeout_s=60,
             what="the cluster starts" if is_early else "the first fault was injected",
         )
-        child.send_signal(number)
+        child.send_signal(signal.SIGINT)
         status = child.wait(60)
-    finally:
-        child.kill()
-        log.close()
     text = (tmp_path / "output").read_text()
     assert status == 130, text
     assert "interrupted; partial results are in" in text
     assert "Task was destroyed" not in text
-    found = json.loads((tmp_path / "report" / RunFolder.RESULT).read_bytes())
-    assert found["broke"] == "interrupted"
-    assert (tmp_path / "report" / RunFolder.REPORT).exists()
-    assert [fault["ended_s"] >= fault["began_s"] for fault in found["faults"]] == ([] if is_early else [True])
-    assert not processes_below(tmp_path)
-    assert not list(tmp_path.glob("trizone-chaos-*")), "the cluster's folder is removed"
+    assert_saved_and_cleaned_up(tmp_path, faults=0 if is_early else 1)
+
+
+def test_closing_the_terminal_heals_all_faults_and_leaves_nothing(tmp_path: Path) -> None:
+    screen, terminal = pty.openpty()
+    with long_run(tmp_path, os.fdopen(terminal, "wb")) as child:
+        with os.fdopen(screen, "rb") as lines:
+            assert any(b"kill n" in line for line in lines)
+        child.send_signal(signal.SIGHUP)
+        assert child.wait(60) == 130
+    assert_saved_and_cleaned_up(tmp_path, faults=1)
 
 
 STREAM = """\
