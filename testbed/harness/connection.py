@@ -152,11 +152,8 @@ class Pool:
                 self._open -= 1
 
     async def _take(self) -> Connection:
-        while self._idle:
-            connection = self._idle.pop()
-            if connection.is_open:
-                return connection
-            self._open -= 1
+        if connection := self._take_idle():
+            return connection
         if self._open >= CONNECTIONS_MAX:
             raise Unsent(f"{CONNECTIONS_MAX} connections to {self.name} are busy")
         self._open += 1
@@ -165,6 +162,11 @@ class Pool:
         timeout_s = CONNECT_TIMEOUT_S + (handshake_s + CONNECT_TIMEOUT_S if handshake_s else 0)
         try:
             async with self._connecting, asyncio.timeout(timeout_s):
+                # Connections may have become idle during the wait. Otherwise, a backlog would need a handshake for
+                # every request, and could keep growing.
+                if connection := self._take_idle():
+                    self._open -= 1
+                    return connection
                 loop = asyncio.get_running_loop()
                 _, connection = await loop.create_connection(
                     Connection, *self._address, ssl=self._tls, ssl_handshake_timeout=handshake_s
@@ -173,6 +175,14 @@ class Pool:
             self._open -= 1
             raise Unsent(str(error) or type(error).__name__) from error
         return connection
+
+    def _take_idle(self) -> Connection | None:
+        while self._idle:
+            connection = self._idle.pop()
+            if connection.is_open:
+                return connection
+            self._open -= 1
+        return None
 
     def close(self) -> None:
         for connection in self._idle:

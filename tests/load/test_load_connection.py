@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from testbed.harness.connection import Lost, Pool, Routers, Unsent
+from testbed.harness.connection import CONNECTING_MAX, Lost, Pool, Routers, Unsent
 
 pytestmark = pytest.mark.integration
 
@@ -59,3 +59,28 @@ def test_a_dead_router_is_passed_over_and_a_lost_answer_is_not_asked_for_again()
             one.close()
 
     asyncio.run(run())
+
+
+def test_requests_that_wait_to_connect_reuse_connections_that_become_idle() -> None:
+    request_count = 20 * CONNECTING_MAX
+    accepted: list[asyncio.Transport] = []
+
+    class Responder(asyncio.Protocol):
+        def connection_made(self, transport: asyncio.Transport) -> None:
+            self.transport = transport
+            accepted.append(transport)
+
+        def data_received(self, _data: bytes) -> None:
+            self.transport.write(ANSWER)
+
+    async def run() -> None:
+        async with await asyncio.get_running_loop().create_server(Responder, "127.0.0.1", 0) as listening:
+            router = pool(listening.sockets[0].getsockname()[1])
+            replies = await asyncio.gather(*(router.call(b"x", timeout_s=60) for _ in range(request_count)))
+            router.close()
+            for transport in accepted:
+                transport.close()
+        assert [reply.status for reply in replies] == [200] * request_count
+
+    asyncio.run(run())
+    assert len(accepted) < request_count / 2
