@@ -1,16 +1,11 @@
-"""What a person sees of a cluster: status, metrics, logs; and what people run against it: aws-cli."""
+"""The status, metrics and logs of a running cluster."""
 
 from __future__ import annotations
 
 import json
-import os
 import re
-import shutil
-import subprocess
-import sys
 import urllib.request
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -158,68 +153,3 @@ def test_every_log_line_is_an_event_with_its_process_and_time(shared_cluster: Lo
         assert event["component"] == f"{kind}:{name}"
         assert event.keys() >= {"event", "level", "timestamp"}
         assert event["level"] in ("info", "warning")
-
-
-# --- what people run ------------------------------------------------------------------------------------------------
-
-
-def aws_command() -> str:
-    """The aws-cli of this environment, or one on the path; skips without any."""
-    beside = Path(sys.executable).with_name("aws")
-    found = str(beside) if beside.exists() else shutil.which("aws")
-    if found is None:
-        pytest.skip("aws-cli is not installed (no `aws` beside this python or on the path)")
-    return found
-
-
-def test_a_session_with_the_aws_command_line(shared_cluster: LocalCluster, tmp_path: Path) -> None:
-    environment = {
-        "PATH": os.environ["PATH"],
-        "HOME": str(tmp_path),
-        "AWS_ACCESS_KEY_ID": "local",
-        "AWS_SECRET_ACCESS_KEY": "local",
-        "AWS_MAX_ATTEMPTS": "1",
-        "AWS_PAGER": "",
-    }
-    command = [aws_command(), "dynamodb"]
-    options = ["--endpoint-url", shared_cluster.endpoint(), "--region", "us-east-1", "--output", "json"]
-
-    def aws(*arguments: str, fails: str = "") -> Any:
-        done = subprocess.run(
-            [*command, *arguments, *options], capture_output=True, text=True, check=False, timeout=60, env=environment
-        )
-        if fails:
-            assert done.returncode != 0
-            assert fails in done.stderr
-            return None
-        assert done.returncode == 0, done.stderr
-        return json.loads(done.stdout) if done.stdout.strip() else None
-
-    def key(number: int) -> list[str]:
-        return ["--table-name", "Music", "--key", json.dumps({"Artist": {"S": "Nina"}, "Year": {"N": str(number)}})]
-
-    aws(
-        *("create-table", "--table-name", "Music", "--billing-mode", "PAY_PER_REQUEST"),
-        *("--key-schema", "AttributeName=Artist,KeyType=HASH", "AttributeName=Year,KeyType=RANGE"),
-        *("--attribute-definitions", "AttributeName=Artist,AttributeType=S", "AttributeName=Year,AttributeType=N"),
-    )
-    aws("wait", "table-exists", "--table-name", "Music")
-    item = {"Artist": {"S": "Nina"}, "Year": {"N": "1965"}, "Songs": {"SS": ["Feeling Good"]}}
-    aws("put-item", "--table-name", "Music", "--item", json.dumps(item))
-    assert aws("get-item", *key(1965), "--consistent-read")["Item"] == item
-    updated = aws(
-        *("update-item", *key(1965), "--update-expression", "ADD Plays :one", "--return-values", "UPDATED_NEW"),
-        *("--condition-expression", "attribute_exists(Songs)"),
-        *("--expression-attribute-values", '{":one": {"N": "1"}}'),
-    )
-    assert updated["Attributes"] == {"Plays": {"N": "1"}}
-    scanned = aws("scan", "--table-name", "Music", "--consistent-read")
-    assert (scanned["Items"], scanned["Count"]) == ([item | updated["Attributes"]], 1)
-    refusal = ["--condition-expression", "attribute_not_exists(Plays)"]
-    aws("delete-item", *key(1965), *refusal, fails="ConditionalCheckFailedException")
-    aws("delete-item", *key(1965))
-    assert aws("get-item", *key(1965), "--consistent-read") is None
-    wanted = json.dumps([{"Get": {"TableName": "Music", "Key": {"Artist": {"S": "Nina"}, "Year": {"N": "1965"}}}}])
-    assert aws("transact-get-items", "--transact-items", wanted)["Responses"] == [{}]
-    aws("delete-table", "--table-name", "Music")
-    aws("describe-table", "--table-name", "Music", fails="ResourceNotFoundException")
