@@ -1,6 +1,7 @@
 """Data in every released storage format opens whole.
 
-Except for the oldest format, it must also give the same responses after its partitions have split.
+Except for the oldest format, it must also give the same responses after its partitions have split. These tests are in
+one file because the data contains the cluster's addresses, so on separate workers they would wait for each other.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from in_process_cli import run_trizone
 from upgrade_contents import answers_of, client_of
 from upgrade_folders import HERE, addresses_of_our_own, run_in_process, trizone, unpack
 
@@ -22,6 +24,13 @@ pytestmark = [
 RELEASED_FORMATS = (5, 11, 14, 16)
 # The oldest format is upgraded the furthest, so `make test` opens it.
 CASES = [pytest.param(RELEASED_FORMATS[0], marks=pytest.mark.fast), *RELEASED_FORMATS[1:]]
+# Addresses next to those in the data, so that the test never takes the ports of a user's cluster.
+CACHE_NODES = """
+dax:
+  nodes:
+    - {id: d1, az: az-a, host: 127.83.19.1, port: 8111, peer_port: 7301, metrics_port: 7401}
+    - {id: d2, az: az-b, host: 127.83.19.1, port: 8112, peer_port: 7302, metrics_port: 7402}
+"""
 
 
 @pytest.mark.parametrize("storage_format", CASES)
@@ -44,3 +53,31 @@ def test_a_folder_of_an_earlier_version_answers_as_it_did(storage_format: int, t
             assert json.loads(json.dumps(answers_of(client_of))) == found
         finally:
             run_in_process(data, "down")
+
+
+def test_cache_nodes_are_added_to_an_old_cluster_and_managed_like_its_other_processes(tmp_path: Path) -> None:
+    data, config = tmp_path / "data", tmp_path / "cluster.yaml"
+    unpack(HERE / "data-5.tar.xz", data)
+    config.write_text((HERE / "cluster.yaml").read_text() + CACHE_NODES)
+
+    def run(*words: object, code: int = 0) -> str:
+        ended = run_trizone(*words, "--data", data)
+        assert ended.code == code, ended.out + ended.err
+        return ended.out + ended.err
+
+    with addresses_of_our_own():
+        try:
+            assert "DAX       dax://127.83.19.1:8111\n" in run("up", "--detach", "--dax", "--config", config)
+            assert json.loads(run("env", "--json"))["TRIZONE_DAX_ENDPOINT"] == "dax://127.83.19.1:8111"
+            assert "while the cluster is running" in run("up", "--detach", "--no-dax", "--config", config, code=2)
+            assert run("kill", "d2") == "cache node d2 killed\n"
+            assert [node["up"] for node in json.loads(run("status", "--json"))["cache_nodes"]] == [True, False]
+            assert "d2 is unhealthy" in run("health", "d2", code=1)
+            assert "cache node d2 is not running" in run("upgrade", code=1)
+            assert "cache node d2 is serving dax://127.83.19.1:8112" in run("start", "d2")
+            assert run("health", "d2") == "d2 is healthy\n"
+            assert "cache_node_started" in run("logs", "d2")
+        finally:
+            stopped = run("down")
+    assert "killed" not in stopped
+    assert stopped.rindex("cache node") < stopped.index("node n")
