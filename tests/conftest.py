@@ -6,8 +6,10 @@ What is here must cost nothing to tests that do not use it: the harness is impor
 from __future__ import annotations
 
 import gc
+import logging
 import os
 import signal
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from itertools import count
@@ -31,6 +33,8 @@ if os.environ.get(compiled.VARIABLE) == "1":
     assert compiled.form() == compiled.COMPILED, compiled.describe()
 
 register_profiles()
+# Libraries' warnings appear under a failed test, but not in the output of a command that a test runs in this process.
+logging.basicConfig(stream=sys.__stderr__)
 # By default, structlog draws each logged exception with rich, which takes a third of a second.
 _RENDERER = structlog.dev.ConsoleRenderer(colors=False, exception_formatter=structlog.dev.plain_traceback)
 structlog.configure(processors=[*structlog.get_config()["processors"][:-1], _RENDERER])
