@@ -15,6 +15,8 @@ from table_file_blocks import is_complete, keys_and_values
 from services.archive.zstd import zstd
 
 _ZSTD, _GZIP = b"\x28\xb5\x2f\xfd", b"\x1f\x8b\x08"
+# A run of the characters that hexadecimal and base64 text consist of.
+_WORD = re.compile(rb"[\w+/-]{8,}")
 
 
 def spellings(secret: bytes) -> set[bytes]:
@@ -54,7 +56,9 @@ def search(folder: Path, secrets: Mapping[bytes, str]) -> dict[str, set[Path]]:
             content = readable_content(path)
         except FileNotFoundError:
             continue  # a running cluster has deleted it
+        # Most spellings are words, and the distinct words are a small part of a file.
+        words = b" ".join(set(_WORD.findall(content)))
         for spelling, label in wanted.items():
-            if spelling in content:
+            if spelling in (words if _WORD.fullmatch(spelling) else content):
                 found[label].add(path.relative_to(folder))
     return dict(found)
