@@ -40,7 +40,7 @@ from local.base.signals import StopRequests
 
 PEERS: dict[str, type[Peer]] = {kind.name: kind for kind in (Trizone, Etcd, Dynalite, DynamoDbLocal, Moto)}
 OTHERS = [name for name in PEERS if name != OURS]
-WARM_UP_S = 1.0
+WARM_UP_S_MAX = 1.0
 
 
 def _names(text: str, known: Sequence[str]) -> list[str]:
@@ -168,7 +168,7 @@ class Comparison:
         peer.verify()
         for name in peer.operations:
             target = peer.target()
-            self._load(peer, target, name, WARM_UP_S, CpuMeter({}))
+            self._load(peer, target, name, min(WARM_UP_S_MAX, self._options.seconds), CpuMeter({}))
             meter = CpuMeter(target.processes)
             measured = self._load(peer, target, name, self._options.seconds, meter)
             self.visits.append(Visit(peer.name, number, measured, memory_bytes(peer.target())))

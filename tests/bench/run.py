@@ -32,7 +32,7 @@ from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError
 from local.base.signals import StopRequests
 
 CONNECTIONS = "1,16,64,256"
-WARM_UP_S = 1.0
+WARM_UP_S_MAX = 1.0
 WARM_UP_CONNECTIONS_MAX = 64
 
 
@@ -145,8 +145,9 @@ class Bench:
         names = self._meter.names
         say("")
         say(heading(names))
+        warm_up_s = min(WARM_UP_S_MAX, self._options.seconds)
         for name in self._options.operations:
-            self._run(name, min(WARM_UP_CONNECTIONS_MAX, max(self._options.connections)), WARM_UP_S)
+            self._run(name, min(WARM_UP_CONNECTIONS_MAX, max(self._options.connections)), warm_up_s)
             for connections in self._options.connections:
                 measured = self._run(name, connections, self._options.seconds)
                 self.results.append(measured)
