@@ -48,7 +48,7 @@ def install_packages(source: Path) -> None:
 
 
 def cache_root() -> Path:
-    """The folder in the user's cache that holds everything installed for tests."""
+    """The directory in the user's cache that holds everything installed or precomputed for tests."""
     return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "trizone-tests"
 
 

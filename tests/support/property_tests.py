@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 from hypothesis import HealthCheck, settings
+from hypothesis.configuration import set_hypothesis_home_dir
+from npm_packages import cache_root
 
 _THOROUGH_EXAMPLES = 100
 
 
 def register_profiles() -> None:
     """Register `quick` (the default), `thorough` and `explore`. Only `explore` draws new examples in each run."""
+    # Otherwise, each worker in a fresh clone spends five seconds on Hypothesis's tables of characters and constants.
+    set_hypothesis_home_dir(cache_root() / "hypothesis")
     # How fast examples are generated or run depends on the machine and its load, not on the code under test.
     common = settings(derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow])
     settings.register_profile("quick", common, max_examples=_THOROUGH_EXAMPLES // 5)
