@@ -29,7 +29,7 @@ from chaos.locks import LockWatch
 from chaos.monitor import Monitor
 from chaos.region_lag import still_behind
 from chaos.result import FORMAT, Cluster, Event, FaultSpan, RunResult, Verdict
-from chaos.saved import RunFolder
+from chaos.saved import ResultNotSaved, RunFolder
 from chaos.scenario import SECONDS_MAX, Scenario
 from chaos.schedule import plan
 from chaos.splits import hot_throttling, with_throttling
@@ -116,7 +116,7 @@ class Run:
         self.live = RunProgress(log=self._log, arena=self._arena, seconds=scenario.seconds)
 
     def run(self) -> RunResult:
-        """Run the scenario and save its result. KeyboardInterrupt is re-raised after cleaning up and saving."""
+        """Run the scenario and save its result. Raises ResultNotSaved, or KeyboardInterrupt after saving."""
         began_at = datetime.now(UTC).isoformat(timespec="seconds")
         self._folder.drop_old_logs()
         interrupted: KeyboardInterrupt | None = None
@@ -137,11 +137,14 @@ class Run:
         result = self._result(began_at)
         if self._monitor is not None:
             result = self._monitor.annotate(result)
-        if not result.passed:
-            self._folder.keep_logs()
-            result = replace(result, logs=tuple(self._folder.log_names))
-        self._folder.write(result, self._log.calls, self._log.totals)
-        self._folder.write_stream(self._log.stream_records)
+        try:
+            if not result.passed:
+                self._folder.keep_logs()
+                result = replace(result, logs=tuple(self._folder.log_names))
+            self._folder.write(result, self._log.calls, self._log.totals)
+            self._folder.write_stream(self._log.stream_records)
+        except OSError as error:
+            raise ResultNotSaved(result, error) from error
         if interrupted is not None:
             raise interrupted
         return result

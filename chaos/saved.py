@@ -22,6 +22,15 @@ from testbed.reports.results import ResultUnreadable
 LOG_BYTES_MAX = 8 * 1024 * 1024
 
 
+class ResultNotSaved(Exception):
+    """A run has ended, but its files could not be written."""
+
+    def __init__(self, result: RunResult, error: OSError) -> None:
+        super().__init__(str(error))
+        self.result = result
+        self.error = error
+
+
 class RunFolder:
     RESULT = "result.json"
     HISTORY = "history.jsonl"
@@ -63,8 +72,11 @@ class RunFolder:
     def write(self, result: RunResult, calls: Sequence[Call], totals: Mapping[str, int]) -> None:
         header = Header(seed=result.seed, scenario=result.scenario, command=result.command, totals=totals)
         part = self.folder / f"{self.HISTORY}.part"
-        histories.save(part, header, calls)
-        part.replace(self.folder / self.HISTORY)
+        try:
+            histories.save(part, header, calls)
+            part.replace(self.folder / self.HISTORY)
+        finally:
+            part.unlink(missing_ok=True)
         write_atomically(self.folder / self.RESULT, to_json(result).decode())
         self.write_report(result)
 

@@ -1,6 +1,6 @@
 """`trizone chaos`: list scenarios, run one, and show a saved result. `python -m chaos` runs the same commands.
 
-The exit code is 0 if all checks passed, 1 if any did not, and 2 for invalid usage.
+The exit code is 0 if all checks passed, 1 if any did not or the result could not be saved, and 2 for invalid usage.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from chaos.report.page import HEADLINES, status_of, summary
 from chaos.report.titles import error_title
 from chaos.result import RunResult
 from chaos.runner import Run
-from chaos.saved import RunFolder
+from chaos.saved import ResultNotSaved, RunFolder
 from chaos.scenario import Scenario, ScenarioError
 from chaos.targets.base import Target
 from chaos.targets.compose import ComposeTarget
@@ -42,6 +42,7 @@ from cli.chaos.progress import ChaosDisplay, check_table, move_table, show_longe
 from cli.completion import completer_for
 from cli.console import note, out, say, show
 from cli.options import JsonOption
+from cli.report_folder import cannot_save, make_report_folder
 from cli.safe_interrupt import interrupt
 from local.base.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, CommandError, unknown_choice
 from local.base.invocation import TRIZONE
@@ -161,20 +162,20 @@ def run(
     try:
         target = _target(work, scenario, choices)
         traffic = choices.traffic(scenario, target, folder, note)
-        _make_folder(folder)
+        make_report_folder(folder)
         found = run_with_display(scenario, choices, target, traffic, folder, quiet=as_json)
     except KeyboardInterrupt:
         _show_interrupted(folder, note if as_json else say)
         raise typer.Exit(EXIT_INTERRUPTED) from None
+    except ResultNotSaved as failure:
+        _show(failure.result, None, as_json=as_json)
+        raise cannot_save(folder, failure.error) from failure
     finally:
         if not keep:
             shutil.rmtree(work, ignore_errors=True)
-    if as_json:
-        typer.echo(results.to_json(found).decode())
-    else:
-        _show(found, folder)
-        if keep:
-            say(f"cluster   {work}")
+    _show(found, folder, as_json=as_json)
+    if keep and not as_json:
+        say(f"cluster   {work}")
     if not found.passed:
         raise typer.Exit(EXIT_FAILED)
 
@@ -199,10 +200,7 @@ def show_report(
     except ResultUnreadable as error:
         raise CommandError(str(error), hint="pass the path of a run's result.json", exit_code=EXIT_USAGE) from error
     RunFolder(path.parent).write_report(found)
-    if as_json:
-        typer.echo(results.to_json(found).decode())
-    else:
-        _show(found, path.parent)
+    _show(found, path.parent, as_json=as_json)
     if not found.passed:
         raise typer.Exit(EXIT_FAILED)
 
@@ -247,7 +245,11 @@ def _show_consoles(print_line: Callable[[str], None], target: Target) -> None:
         print_line(f"data      {target.data}")
 
 
-def _show(found: RunResult, folder: Path) -> None:
+def _show(found: RunResult, folder: Path | None, *, as_json: bool) -> None:
+    """Print a result. `folder` is None if the result could not be saved."""
+    if as_json:
+        typer.echo(results.to_json(found).decode())
+        return
     if found.moves:
         show(out, move_table(found))
     show(out, check_table(found))
@@ -262,11 +264,12 @@ def _show(found: RunResult, folder: Path) -> None:
     for subject, verdict, explanation in summary(found):
         say(f"  {subject:<12} {verdict}{': ' if explanation else ''}{explanation}")
     _show_added_nodes(found, say)
-    say(f"result    {folder / RunFolder.RESULT}")
-    if (folder / RunFolder.REPORT).exists():
-        say(f"report    {folder / RunFolder.REPORT}")
-    if found.traffic_file:
-        say(f"output    {folder / found.traffic_file}")
+    if folder is not None:
+        say(f"result    {folder / RunFolder.RESULT}")
+        if (folder / RunFolder.REPORT).exists():
+            say(f"report    {folder / RunFolder.REPORT}")
+        if found.traffic_file:
+            say(f"output    {folder / found.traffic_file}")
     say(f"seed      {found.seed}")
     say(f"rerun     {found.command}")
 
@@ -326,17 +329,6 @@ def _with_security(scenario: Scenario, what: str, against: str, *, secure: bool)
         settings = scenario.settings | {"security": security | {"encryption": "all"}}
         scenario = scenario.model_copy(update={"settings": settings})
     return scenario
-
-
-def _make_folder(folder: Path) -> None:
-    try:
-        # Fail now, rather than after spending minutes on a result that cannot be saved.
-        folder.mkdir(parents=True, exist_ok=True)
-    except OSError as error:
-        hint = "choose another directory with --report DIR"
-        raise CommandError(
-            f"cannot save the results in {folder}: {error.strerror}", hint=hint, exit_code=EXIT_USAGE
-        ) from error
 
 
 def _target(folder: Path, scenario: Scenario, choices: Choices) -> Target:

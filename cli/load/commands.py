@@ -51,7 +51,8 @@ from cli.load.options import (
 from cli.load.progress import LoadDisplay
 from cli.options import DataOption, JsonOption
 from cli.region_option import region_in
-from local.base.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, CommandError, InterruptedByUser, unknown_choice
+from cli.report_folder import cannot_save, make_report_folder
+from local.base.errors import EXIT_FAILED, EXIT_INTERRUPTED, CommandError, InterruptedByUser, unknown_choice
 from local.base.invocation import TRIZONE
 from local.base.processes import usable_cores
 from local.base.text_tables import FittedTable
@@ -171,22 +172,30 @@ def run(
 
 def _run_and_report(plan: LoadPlan, cluster: ClusterFolder, folder: Path, *, as_json: bool) -> None:
     """Run the load, save its result in `folder` and print it. Raises typer.Exit unless the result is good."""
-    _make_folder(folder)
+    make_report_folder(folder)
     # The workers inherit the limit.
     raise_open_files(plan.clients * len(plan.endpoints) + OTHER_OPEN_FILES)
     try:
         found = _run_with_display(plan, cluster, quiet=as_json)
-        saved.save(folder, found)
+        try:
+            saved.save(folder, found)
+        except OSError as error:
+            _show(found, None, as_json=as_json)
+            raise cannot_save(folder, error) from error
     finally:
         # Remove the directory if the run left no result. rmdir fails harmlessly if it is not empty.
         with contextlib.suppress(OSError):
             folder.rmdir()
+    _show(found, folder, as_json=as_json)
+    if not _is_good(found):
+        raise typer.Exit(EXIT_INTERRUPTED if found.interrupted else EXIT_FAILED)
+
+
+def _show(found: LoadResult, folder: Path | None, *, as_json: bool) -> None:
     if as_json:
         typer.echo(results.to_json(found).decode())
     else:
         show_result(found, folder)
-    if not _is_good(found):
-        raise typer.Exit(EXIT_INTERRUPTED if found.interrupted else EXIT_FAILED)
 
 
 @app.command("report")
@@ -268,13 +277,3 @@ def _keys_command(run: Run) -> str:
         return ""
     region = "" if run.table_region == region_in(folder, "") else f" --region {run.table_region}"
     return f"{TRIZONE} keys {run.plan.table}{region}{folder.option}"
-
-
-def _make_folder(folder: Path) -> None:
-    """Create the results directory now, rather than fail after minutes of load."""
-    try:
-        folder.mkdir(parents=True, exist_ok=True)
-    except OSError as error:
-        hint = "choose another directory with --report DIR"
-        reason = f"cannot save the results in {folder}: {error.strerror}"
-        raise CommandError(reason, hint=hint, exit_code=EXIT_USAGE) from error

@@ -18,8 +18,8 @@ ERRORS_SHOWN, FAULTS_SHOWN = 10, 5
 SIGNIFICANCE_TEXTS = {True: "[bold]yes[/]", False: "no", None: "runs too short"}
 
 
-def show_result(found: LoadResult, folder: Path) -> None:
-    """Print a result and the paths of its files."""
+def show_result(found: LoadResult, folder: Path | None) -> None:
+    """Print a result and the paths of its files. `folder` is None if the result could not be saved."""
     how = f"open loop at {found.rate:g}/s" if found.rate else "closed loop"
     clients = counted(found.clients, "client")
     show(out, f"[bold]{found.workload}[/], {found.seconds:g} s, {how}, {clients}, seed {found.seed}")
@@ -50,8 +50,9 @@ def show_result(found: LoadResult, folder: Path) -> None:
         say(f"machine   overloaded: {found.machine_load}. Latencies include time spent waiting for a CPU.")
     if found.interrupted:
         say("interrupted: the results cover only part of the run")
-    say(f"result    {folder / saved.RESULT}")
-    say(f"report    {folder / saved.REPORT}")
+    if folder is not None:
+        say(f"result    {folder / saved.RESULT}")
+        say(f"report    {folder / saved.REPORT}")
 
 
 def _show_cluster(found: LoadResult) -> None:

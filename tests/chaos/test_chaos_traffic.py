@@ -142,6 +142,16 @@ def test_seed_that_names_an_existing_table_is_refused(running: tuple[object, ...
     assert "table chaos already exists" in result_of(tmp_path, "", *running, "--tables", seed, "--", "true")["broke"]
 
 
+def test_result_is_printed_if_it_cannot_be_saved(running: tuple[object, ...], tmp_path: Path) -> None:
+    (tmp_path / "history.jsonl").mkdir()
+    with started(tmp_path, "", *running, "--", "true") as process:
+        output, errors = process.communicate()
+    assert process.returncode == 1
+    assert f"cannot save the results in {tmp_path}: Is a directory" in errors
+    assert "without sending a request" in json.loads(output)["broke"]
+    assert not list(tmp_path.glob("*.part"))
+
+
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL], ids=["SIGTERM", "SIGKILL"])
 def test_signal_ends_the_command_and_restores_the_cluster(
     number: int, cluster: LocalCluster, running: tuple[object, ...], tmp_path: Path

@@ -125,3 +125,13 @@ def test_report_describes_the_cluster_and_marks_faults_and_elections(tmp_path: P
     page = (tmp_path / "report.html").read_text()
     for text in ("n1 in az-a", "without being synced", "down (observed)", "new leader"):
         assert text in page
+
+
+def test_result_is_printed_if_it_cannot_be_saved(shared_cluster: LocalCluster, tmp_path: Path) -> None:
+    (tmp_path / "result.json").mkdir()
+    words = command(shared_cluster, tmp_path, "--seconds", "1")
+    ended = subprocess.run(words, capture_output=True, text=True, timeout=60, check=False)
+    assert ended.returncode == 1
+    assert f"cannot save the results in {tmp_path}: Is a directory" in ended.stderr
+    assert "p99.9" in ended.stdout
+    assert "result.json" not in ended.stdout
