@@ -34,6 +34,20 @@ _NEW_ZONE = "az-d"
 _OTHER_SPEEDS = (0.7, 1.5)
 
 
+def run_while_shrinking(
+    world: World, bound_s: float, *, is_done: Callable[[], bool], remaining: Callable[[], int]
+) -> None:
+    """Run until `is_done`, or until `remaining` has not fallen in a period of `bound_s`.
+
+    Copies are rate-limited, so the time that a drain needs depends on how much data the run has written.
+    """
+    while True:
+        before = remaining()
+        world.run_until(world.now + bound_s, is_done)
+        if is_done() or remaining() >= before:
+            return
+
+
 class NodeChanges:
     """Carries out a seed's node changes. A change begins without waiting for the previous change's moves."""
 
@@ -67,7 +81,7 @@ class NodeChanges:
         if self._task is None:
             return
         bound_s = _FINISH_BOUND_S * self._knobs.pace + _TIMERS_S
-        world.run_until(world.now + bound_s, self._task.done)
+        run_while_shrinking(world, bound_s, is_done=self._task.done, remaining=self._replicas_to_evacuate)
         if not self._task.done():
             raise self._cluster.world.violation(f"the nodes have not settled in {bound_s:.0f} s: {self._waiting_for}")
         self._task.result()
@@ -217,6 +231,10 @@ class NodeChanges:
 
     def _holds(self, node_id: str) -> bool:
         return bool(nodes.held_by(self._catalog, node_id))
+
+    def _replicas_to_evacuate(self) -> int:
+        departing = (one for one in self._catalog.nodes if one.lost or one.state in (pb.NODE_DRAINING, pb.NODE_LEAVING))
+        return sum(len(nodes.held_by(self._catalog, one.id)) for one in departing)
 
     def _pending_work(self) -> str:
         self._poll()

@@ -14,6 +14,7 @@ from node.membership.duties import MembershipDuties
 from simulation import run
 from simulation.knobs import Fault, NodeChange, draw_knobs, with_node_changes
 from simulation.log_events import captured_logs
+from simulation.node_changes import run_while_shrinking
 from simulation.scaled_limits import seed_limits
 from simulation.world import World
 from topology.placement import nodes
@@ -33,6 +34,20 @@ def test_half_of_the_seeds_change_their_nodes() -> None:
     changes = [with_node_changes(drawn, seed).node_changes for seed in range(400)]
     assert 170 < sum(map(bool, changes)) < 230
     assert {change for some in changes for change in some} == set(NodeChange)
+
+
+@pytest.mark.fast
+@pytest.mark.parametrize(
+    ("counts", "left"),
+    [([3, 2, 1, 0], 0), ([3, 2, 2, 2, 0], 2), ([3, 4, 3, 4, 0], 4)],
+    ids=["slow but steady", "stalled", "back and forth"],
+)
+def test_a_drain_gets_more_time_only_while_replicas_keep_leaving(counts: list[int], left: int) -> None:
+    world, seen, bound_s = World(1), counts[:1], 10.0
+    for period, count in enumerate(counts[1:], start=1):
+        world.at(period * bound_s - 1, lambda count=count: seen.append(count))
+    run_while_shrinking(world, bound_s, is_done=lambda: seen[-1] == 0, remaining=lambda: seen[-1])
+    assert seen[-1] == left
 
 
 @pytest.mark.usefixtures("fixed_nodes")
