@@ -16,6 +16,7 @@ from simulation.regions.region import TABLE, Region
 from simulation.regions.writers import Writers
 from simulation.world import World
 from topology.catalog.global_tables import others_of
+from wire import catalog_pb2
 
 _RETRY_S = 0.7
 # Longer than any pause of a router. Otherwise a request that timed out could still run and undo the next one.
@@ -172,8 +173,17 @@ class TableOwner:
         self.counts["removed"] += 1
 
     async def _delete(self, remover: str, region: str) -> None:
-        while await self._status(remover, region) not in ("", "DELETING"):
+        # A router that is cut off from its nodes may not know this replica yet, or may still describe an earlier one.
+        while await self._status(remover, region) not in ("", "DELETING") or self._may_stay(remover, region):
             await self._send(remover, "UpdateTable", ReplicaUpdates=[{"Delete": {"RegionName": region}}])
+
+    def _may_stay(self, remover: str, region: str) -> bool:
+        """Whether the catalog of `remover` is unavailable, or lists a replica in `region` that is not leaving."""
+        home = self._regions[remover]
+        return home.cluster.newest_catalog() is None or any(
+            member.region == region and member.state < catalog_pb2.MEMBER_LEAVING
+            for member in others_of(home.table().global_table)
+        )
 
     async def _lose(self, remover: str, region: str, *, is_down: bool) -> None:
         """Remove an unreachable replica, and reconnect it once `remover` has abandoned it.
