@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from jumping_clock import run_jumping
 
 from simulation.client import ClientResponse, RequestOutcome
 from simulation.regions import owner
@@ -45,9 +45,8 @@ class StaleRegion:
     "described", [[], [{"RegionName": "west", "ReplicaStatus": "DELETING"}]], ids=["no replica", "an earlier replica"]
 )
 def test_the_owner_removes_a_replica_that_a_stale_router_does_not_know(
-    monkeypatch: pytest.MonkeyPatch, described: list[dict[str, str]], is_running: bool
+    described: list[dict[str, str]], is_running: bool
 ) -> None:
-    monkeypatch.setattr(owner, "_RETRY_S", 0.0)
     east = StaleRegion(described, is_running=is_running)
-    asyncio.run(owner.TableOwner(World(1, None), None, {"east": east}, None)._delete("east", "west"))
+    run_jumping(owner.TableOwner(World(1, None), None, {"east": east}, None)._delete("east", "west"))
     assert east.updates == [{"Delete": {"RegionName": "west"}}]
