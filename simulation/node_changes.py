@@ -233,7 +233,7 @@ class NodeChanges:
         return bool(nodes.held_by(self._catalog, node_id))
 
     def _replicas_to_evacuate(self) -> int:
-        departing = (one for one in self._catalog.nodes if one.lost or one.state in (pb.NODE_DRAINING, pb.NODE_LEAVING))
+        departing = (one for one in self._catalog.nodes if not nodes.is_serving(one))
         return sum(len(nodes.held_by(self._catalog, one.id)) for one in departing)
 
     def _pending_work(self) -> str:

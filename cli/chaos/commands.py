@@ -256,7 +256,7 @@ def _show(found: RunResult, folder: Path | None, *, as_json: bool) -> None:
     show(out, total_table(found))
     for text, count in sorted(found.errors.items(), key=lambda entry: -entry[1])[:8]:
         say(f"  {count:6} {error_title(text)}")
-    show_longest_gap(out, found)
+    show_longest_gap(found)
     if found.broke:
         show(out, f"[red]aborted[/]: {escape(found.broke)}", soft_wrap=True)
     status = status_of(found)

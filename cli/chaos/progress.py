@@ -16,7 +16,7 @@ from chaos.report.page import longest_gap_text
 from chaos.report.titles import limit_text, title_of
 from chaos.result import Event, RunResult
 from chaos.runner import RunProgress
-from cli.console import show
+from cli.console import say, show
 from local.base.text_tables import FittedTable
 from testbed.histories.percentiles import percentile
 from testbed.reports.timeline import lane_name
@@ -103,13 +103,13 @@ def check_table(result: RunResult) -> FittedTable:
     return table
 
 
-def show_longest_gap(console: Console, result: RunResult) -> None:
+def show_longest_gap(result: RunResult) -> None:
     """Print the longest gap, with the first and last of its Raft events."""
     if text := longest_gap_text(result):
         lines = [f"{event.at_s:8.2f} s  {event.text}" for event in result.gap_events]
         if len(lines) > GAP_EVENTS_SHOWN_MAX:
             lines[GAP_EVENTS_SHOWN_MAX // 2 : -GAP_EVENTS_SHOWN_MAX // 2] = [f"{'...':>10}  (more in the report)"]
-        show(console, escape("\n".join([f"Longest gap: {text}", *lines])), soft_wrap=True)
+        say("\n".join([f"Longest gap: {text}", *lines]))
 
 
 def total_table(result: RunResult) -> FittedTable:

@@ -31,6 +31,12 @@ SILENCE_S = 30.0
 # What a slow machine builds before it says that it is ready.
 BODIES_A_SECOND = 20_000
 READ_BYTES = 64 * 1024
+WARM_UP_S_MAX = 1.0
+
+
+def warm_up_s(measured_s: float) -> float:
+    """How long to warm up before a measurement of `measured_s`."""
+    return min(WARM_UP_S_MAX, measured_s)
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,7 +24,7 @@ from typing import Any
 
 import psutil
 from bench_cluster import Target, file_system_of
-from bench_generators import CpuMeter, Generator, Load, Measured, OwnGenerator, WrkGenerator
+from bench_generators import CpuMeter, Generator, Load, Measured, OwnGenerator, WrkGenerator, warm_up_s
 from bench_program import IN_MEMORY, machine, run_program, say, say_about
 from bench_requests import OPERATIONS, VALUE_CHARACTERS
 from comparison import OURS, Visit, lines, ratios, summary, table
@@ -40,7 +40,6 @@ from local.base.signals import StopRequests
 
 PEERS: dict[str, type[Peer]] = {kind.name: kind for kind in (Trizone, Etcd, Dynalite, DynamoDbLocal, Moto)}
 OTHERS = [name for name in PEERS if name != OURS]
-WARM_UP_S_MAX = 1.0
 
 
 def _names(text: str, known: Sequence[str]) -> list[str]:
@@ -168,7 +167,7 @@ class Comparison:
         peer.verify()
         for name in peer.operations:
             target = peer.target()
-            self._load(peer, target, name, min(WARM_UP_S_MAX, self._options.seconds), CpuMeter({}))
+            self._load(peer, target, name, warm_up_s(self._options.seconds), CpuMeter({}))
             meter = CpuMeter(target.processes)
             measured = self._load(peer, target, name, self._options.seconds, meter)
             self.visits.append(Visit(peer.name, number, measured, memory_bytes(peer.target())))

@@ -16,7 +16,7 @@ from functools import partial
 from pathlib import Path
 
 from bench_cluster import CONFIG, Target, own_cluster, pause
-from bench_generators import CpuMeter, Generator, Load, Measured, OwnGenerator
+from bench_generators import CpuMeter, Generator, Load, Measured, OwnGenerator, warm_up_s
 from bench_requests import ETCD_GRPC, OPERATIONS, QUERY_TABLE, TABLE, TRANSACTIONS
 from bench_tables import Tables
 from bench_up import THIS_PROGRAM, served
@@ -30,7 +30,6 @@ from local.supervision.supervisor import Echo
 from runtime.clock import SystemClock
 
 MANY_PARTITIONS = 24
-WARM_UP_S_MAX = 1.0
 # Enough that a request that is due finds a free one at half the peak.
 RATE_CONNECTIONS = 256
 # An idle cluster is looked at so long after it was started, and so many times the seconds of a run.
@@ -82,7 +81,6 @@ class GoalRuns:
         self._stops = stops
         self._say = say
         self._peaks = dict(plan.peaks)
-        self._warm_up_s = min(WARM_UP_S_MAX, plan.seconds)
 
     def visit(self, groups: Sequence[str]) -> list[Verdict]:
         """The verdicts of these groups. Most of them share one cluster."""
@@ -158,7 +156,7 @@ class GoalRuns:
     def _at_rate(self, target: Target, operation: str, rate: float, items: int, dialect: str = "dynamodb") -> Measured:
         """Warm, then measured, so many requests a second."""
         run = partial(self._run, connections=RATE_CONNECTIONS, items=items, at_rate=rate, dialect=dialect)
-        run(target, operation, self._warm_up_s)
+        run(target, operation, warm_up_s(self._plan.seconds))
         return run(target, operation, self._plan.seconds)
 
     def _in_turn(self, targets: Mapping[str, Target], operations: Sequence[str], connections: int = 0) -> Runs:
@@ -167,7 +165,7 @@ class GoalRuns:
         for number in range(self._plan.rounds):
             for operation in operations:
                 for name, target in targets.items():
-                    self._run(target, operation, self._warm_up_s, connections=connections)
+                    self._run(target, operation, warm_up_s(self._plan.seconds), connections=connections)
                     found = self._run(target, operation, self._plan.seconds, connections=connections)
                     runs[name, operation].append(found)
                     title = OPERATIONS[operation].title

@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import Any
 
 from bench_cluster import Target, endpoint_target, own_cluster
-from bench_generators import CpuMeter, Generator, Load, Measured, OwnGenerator, WrkGenerator
+from bench_generators import CpuMeter, Generator, Load, Measured, OwnGenerator, WrkGenerator, warm_up_s
 from bench_program import IN_MEMORY, machine, run_program, say, say_about
 from bench_requests import OPERATIONS, QUERY_TABLE, TABLE, TITLE_WIDTH, TRANSACTIONS, USUAL_OPERATIONS, VALUE_CHARACTERS
 from bench_tables import Tables
@@ -32,7 +32,6 @@ from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError
 from local.base.signals import StopRequests
 
 CONNECTIONS = "1,16,64,256"
-WARM_UP_S_MAX = 1.0
 WARM_UP_CONNECTIONS_MAX = 64
 
 
@@ -145,9 +144,9 @@ class Bench:
         names = self._meter.names
         say("")
         say(heading(names))
-        warm_up_s = min(WARM_UP_S_MAX, self._options.seconds)
+        warm_up_connections = min(WARM_UP_CONNECTIONS_MAX, max(self._options.connections))
         for name in self._options.operations:
-            self._run(name, min(WARM_UP_CONNECTIONS_MAX, max(self._options.connections)), warm_up_s)
+            self._run(name, warm_up_connections, warm_up_s(self._options.seconds))
             for connections in self._options.connections:
                 measured = self._run(name, connections, self._options.seconds)
                 self.results.append(measured)
