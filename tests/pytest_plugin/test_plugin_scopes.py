@@ -10,7 +10,7 @@ import pytest
 from plugin_helpers import ORDERS
 from pydantic import TypeAdapter
 from pytest_trizone import plugin
-from pytest_trizone.environment import Overlay
+from pytest_trizone.environment import SetupOverlay
 from pytest_trizone.hooks import Hooks
 from pytest_trizone.scopes import Scopes, WideFixture
 
@@ -144,7 +144,7 @@ def test_a_plan_does_not_use_the_cluster() -> None:
 
 def test_a_default_takes_effect_as_it_would_without_the_overlay() -> None:
     with mock.patch.dict(os.environ, {"KEY": "real"}, clear=True):
-        overlay = Overlay({"KEY": "ours", "AWS_REGION": EAST}, allows_defaults=True)
+        overlay = SetupOverlay({"KEY": "ours", "AWS_REGION": EAST})
         defaults = [("KEY", "testing"), ("AWS_REGION", "first"), ("AWS_REGION", "second"), ("OTHER", "other")]
         assert [os.environ.setdefault(*one) for one in defaults] == ["ours", "first", "first", "other"]
         overlay.close()
@@ -154,7 +154,7 @@ def test_a_default_takes_effect_as_it_would_without_the_overlay() -> None:
 
 def test_what_a_fixture_sets_outlasts_the_overlay_and_can_still_be_undone() -> None:
     with mock.patch.dict(os.environ, {"KEY": "real", "PROFILE": "work"}, clear=True):
-        overlay = Overlay({"KEY": "ours", "PROFILE": None, "AWS_REGION": EAST, "AWS_DEFAULT_REGION": EAST})
+        overlay = SetupOverlay({"KEY": "ours", "PROFILE": None, "AWS_REGION": EAST, "AWS_DEFAULT_REGION": EAST})
         os.environ |= {"KEY": "testing", "AWS_DEFAULT_REGION": EAST}
         assert overlay.release_changed() == {"KEY", "AWS_DEFAULT_REGION"}
         overlay.close()

@@ -15,41 +15,48 @@ DEFAULT_SESSION: Final = "boto3.DEFAULT_SESSION"
 class Overlay:
     """Overrides environment variables from its creation until it is closed. A value of None removes a variable."""
 
-    def __init__(self, values: Mapping[str, Any], *, allows_defaults: bool = False) -> None:
-        """With `allows_defaults`, `os.environ.setdefault` overrides a variable that only this overlay has set."""
+    def __init__(self, values: Mapping[str, Any]) -> None:
         self._values = dict(values)
         self._earlier = {name: _get(name) for name in values}
         for name, value in values.items():
-            if value != self._earlier[name]:
-                _put(name, value)
-        self._regions = {name: _stored(name) for name in REGION_VARIABLES & values.keys()}
-        # A fixture may have replaced os.environ with a plain dict.
-        self._attributes = getattr(os.environ, "__dict__", {}) if allows_defaults else {}
-        self._attributes["setdefault"] = self._set_default
+            _put(name, value)
+
+    def close(self) -> None:
+        """Restore each variable that still has this overlay's value. Call it again if a fixture puts one back."""
+        for name, value in self._values.items():
+            if _get(name) == value:
+                _put(name, self._earlier[name])
+
+
+class SetupOverlay(Overlay):
+    """The overlay during the setup of a wide fixture, which may choose values of its own for the variables."""
+
+    def __init__(self, values: Mapping[str, Any]) -> None:
+        super().__init__(values)
+        self._assignments = {name: _assignment_of(name) for name in REGION_VARIABLES & values.keys()}
+        # A fixture may have replaced os.environ with a plain dict, whose methods cannot be overridden.
+        self._overridden_methods = getattr(os.environ, "__dict__", {})
+        self._overridden_methods["setdefault"] = self._set_default
 
     def _set_default(self, key: str, value: str) -> str:
+        """Like `os.environ.setdefault`, except that a variable counts as unset if only this overlay has set it."""
         if key in self._values and self._earlier[key] is None and _get(key) == self._values[key]:
             os.environ[key] = value
         return MutableMapping.setdefault(os.environ, key, value)
 
     def release_changed(self) -> set[str]:
-        """Return the names of the overridden variables that other code has set since.
-
-        This includes a region variable that was set again to the same value. The overlay stops managing such a
-        variable.
-        """
+        """Return the names of the variables that the fixture has set. `close` leaves them as they are."""
         changed = {name for name, value in self._values.items() if _get(name) != value}
-        repeated = {name for name, stored in self._regions.items() if _stored(name) is not stored} - changed
-        for name in repeated:
-            del self._values[name], self._regions[name]
-        return changed | repeated
+        for name, assignment in self._assignments.items():
+            # The fixture may have chosen the same region as the overlay.
+            if name not in changed and _assignment_of(name) is not assignment:
+                changed.add(name)
+                del self._values[name]
+        return changed
 
     def close(self) -> None:
-        """Restore each variable that still has this overlay's value. Call it again if a fixture puts one back."""
-        self._attributes.pop("setdefault", None)
-        for name, value in self._values.items():
-            if value != self._earlier[name] and _get(name) == value:
-                _put(name, self._earlier[name])
+        self._overridden_methods.pop("setdefault", None)
+        super().close()
 
 
 def _get(name: str) -> Any:
@@ -57,6 +64,8 @@ def _get(name: str) -> Any:
 
 
 def _put(name: str, value: Any) -> None:
+    if value == _get(name):
+        return
     if name == DEFAULT_SESSION:
         vars(sys.modules["boto3"])["DEFAULT_SESSION"] = value
     elif value is None:
@@ -65,8 +74,8 @@ def _put(name: str, value: Any) -> None:
         os.environ[name] = value
 
 
-def _stored(name: str) -> object:
-    """Return an object whose identity changes with each assignment to the variable, even of an equal value."""
+def _assignment_of(name: str) -> object:
+    """Return the stored value of a variable. Each assignment stores a new object, even if the value is equal."""
     # Windows has no `environb`.
     encoded = getattr(os, "environb", None)
     return os.environ.get(name) if encoded is None else encoded.get(name.encode())

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from .callers import Callers
-from .environment import REGION_VARIABLES, Overlay
+from .environment import REGION_VARIABLES, Overlay, SetupOverlay
 from .errors import InvalidUsage, TrizoneError
 from .options import Options, Seed
 from .request_log import last_requests
@@ -275,7 +275,7 @@ class Lifecycle:
         """
         overlay, self._overlay = self._overlay, None
         if overlay is not None:
-            if self._running and self._running[-1] in self._setting_up:
+            if isinstance(overlay, SetupOverlay) and self._running and self._running[-1] in self._setting_up:
                 self._running[-1].variables |= overlay.release_changed()
                 self._saved.setdefault(self._running[-1], overlay)
             overlay.close()
@@ -291,7 +291,7 @@ class Lifecycle:
             else:
                 self._redirect.renew(self.shared.addresses)
             values = {name: one for name, one in self.shared.variables().items() if name not in kept}
-            self._overlay = Overlay(values, allows_defaults=bool(self._setting_up))
+            self._overlay = SetupOverlay(values) if self._setting_up else Overlay(values)
         elif self._redirect is not None:
             self._redirect.close()
             self._redirect = None
