@@ -36,6 +36,24 @@ Resources:
   CountedVotes:
     Type: AWS::Serverless::SimpleTable
     Properties: {TableName: CountedVotes, PrimaryKey: {Name: voter, Type: String}}
+  Books:
+    Type: AWS::Serverless::SimpleTable
+    Properties: {TableName: Books, PrimaryKey: {Name: title, Type: String}}
+  Coupons:
+    Type: AWS::Serverless::SimpleTable
+    Properties: {TableName: Coupons, PrimaryKey: {Name: customer, Type: String}}
+  Orders:
+    Type: AWS::Serverless::SimpleTable
+    Properties: {TableName: Orders, PrimaryKey: {Name: id, Type: String}}
+  Parcels:
+    Type: AWS::Serverless::SimpleTable
+    Properties: {TableName: Parcels, PrimaryKey: {Name: order, Type: String}}
+  Bookings:
+    Type: AWS::Serverless::SimpleTable
+    Properties: {TableName: Bookings, PrimaryKey: {Name: id, Type: String}}
+  Members:
+    Type: AWS::Serverless::SimpleTable
+    Properties: {TableName: Members, PrimaryKey: {Name: id, Type: String}}
 
   Expenses:
     Type: AWS::DynamoDB::Table

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from pytest_trizone.explore.advice import advice_for
+from pytest_trizone.explore.advice import results_without_faults
 from pytest_trizone.explore.findings import Finding, Verdict
 from pytest_trizone.explore.planning import KINDS, STALE, Plan
 from pytest_trizone.explore.report import Report
@@ -67,8 +67,9 @@ class Search:
         report, plan = self._report, Plan()
         plan.add(first)
         report.requests = len(first.requests)
-        for advice in advice_for(first):
-            report.add(advice)
+        for result in results_without_faults(first):
+            # A command has no token that replays a finding without a fault.
+            report.add(replace(result, verdict=Verdict.ADVICE))
         planned = [(trial.injection.kind, trial.request.shape) for trials in plan.rounds() for trial in trials]
         sweeps = [Sweep(kind, tuple(dict.fromkeys(shape for one, shape in planned if one == kind))) for kind in kinds]
         sweeps, done = [sweep for sweep in sweeps if sweep.shapes], 0

@@ -71,9 +71,12 @@ def test_each_bug_of_the_example_is_found_at_its_line_and_none_in_its_fixed_vers
     project = copy_of(ROOT / "examples" / "explore", tmp_path)
     results = results_of(project, "pytest --trizone-explore --trizone-json found.json", 1)
     assert places(results) == marked(project / "src")
-    assert [one["verdict"] for one in results] == ["finding"] * 9 + ["advice"]
+    assert [one["verdict"] for one in results] == ["finding"] * 14 + ["advice"]
     (stale,) = [one for one in results if one["kind"] == "stale-read"]
     assert stale["symptom"] in run(project, stale["replay"]).stdout
+    for one in results:
+        if one["problem"] in ("swallowed", "limit-before-filter"):
+            assert one["description"] in run(project, one["replay"]).stdout
     assert results_of(project, "pytest --trizone-explore --trizone-json=found.json -o pythonpath=fixed", 0) == []
 
 
@@ -95,6 +98,27 @@ def test_the_javascript_example_is_explored_as_a_command(npm_packages, tmp_path)
     replayed = run(project, results[0]["replay"])
     assert (replayed.returncode, results[0]["description"] in replayed.stderr) == (1, True)
     assert results_of(project, explore.format("--conditions=fixed"), 0) == []
+
+
+def test_repeated_calls_show_races_and_crashes_and_leave_correct_code_alone(tmp_path):
+    project = copy_of(ROOT / "tests" / "pytest_plugin" / "repeated_project", tmp_path)
+    results = results_of(project, "pytest --trizone-explore --trizone-json=found.json", 1)
+    found = {one["name"]: one for one in results if one["verdict"] in ("finding", "accepted")}
+    assert {name: one["verdict"] for name, one in found.items()} == {
+        "race PutItem bank.py::deposit": "finding",
+        "race PutItem bank.py::add_contact": "finding",
+        "crash UpdateItem bank.py::_add from bank.py::order_card": "accepted",
+        "crash UpdateItem bank.py::_add from bank.py::order_checkbook": "finding",
+        "lost-response UpdateItem bank.py::_add from bank.py::order_card": "finding",
+        "lost-response UpdateItem bank.py::_add from bank.py::order_checkbook": "finding",
+    }
+    race = found["race PutItem bank.py::deposit"]
+    assert [race["item"], race["expected_item"]] == [f'accounts {{id: "ada", balance: {n}}}' for n in (130, 160)]
+    replayed = run(project, race["replay"])
+    assert (replayed.returncode, [row for row in race["requests"] if row not in replayed.stdout]) == (1, [])
+    # The experiment passes for correct code, and is skipped for a test that has opted out.
+    replayed = run(project, "pytest -k 'withdrawal or interest' --trizone-replay=race:withdraw:1")
+    assert "1 passed, 1 skipped" in replayed.stdout
 
 
 def test_awkward_tests_are_explored_or_named_and_pytest_reports_only_the_first_run(tmp_path):

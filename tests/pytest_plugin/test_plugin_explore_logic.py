@@ -11,11 +11,11 @@ from types import SimpleNamespace
 from xml.etree import ElementTree
 
 import pytest
-from pytest_trizone.callers import Callers, Origin, function_source, is_test_path
+from pytest_trizone.callers import Call, Callers, Origin, function_source, is_test_path
 from pytest_trizone.errors import InvalidUsage
-from pytest_trizone.explore.advice import advice_for
+from pytest_trizone.explore.advice import results_without_faults
 from pytest_trizone.explore.findings import Finding, Problem, Verdict
-from pytest_trizone.explore.planning import Injection, Plan, trials_in
+from pytest_trizone.explore.planning import Injection, Plan, repeat_positions, repeats_in, trials_in
 from pytest_trizone.explore.recording import Recording, time_limit
 from pytest_trizone.explore.report import Report, read_accepted
 from pytest_trizone.explore.runs import Failure, Run
@@ -78,6 +78,7 @@ def planned(*runs):
         pytest.param([write(outcome=CONDITION), write(), write()], ["lost-response:PutItem:2"], id="first success"),
         pytest.param([read("a")], [], id="nothing to miss"),
         pytest.param([write(caller=TEST_LINE), read("a")], [], id="the test's data is old"),
+        pytest.param([write(faults=()), write(caller=TEST_LINE), read("a")], [], id="the test has replaced the data"),
         pytest.param(
             [write("b", faults=()), write("a", faults=()), write("c", faults=()), read("z"), read("a")],
             ["stale-read:GetItem:2:2"],
@@ -109,7 +110,50 @@ def test_a_combination_gets_three_tests_and_prefers_different_callers():
     assert [trials[0].split()[0] for trials in rounds] == ["test0", "test4", "test1"]
 
 
-@pytest.mark.parametrize("token", ["lost-response:PutItem:3", "stale-read:GetItem:2:5"])
+def through(*callers, requests=None, **more):
+    """A run whose requests belong to one call, and come from LINE through each of `callers` in turn."""
+    run = calls(requests or [write() for _ in callers], **more)
+    paths = [(LINE, f"orders.py:4 in {caller}") for caller in callers]
+    origins = [Origin("application", path, ("0",), path=path, call=Call("handle", 1)) for path in paths]
+    return replace(run, origins=dict(zip(run.origins, origins, strict=True)), allows_repeats=requests is not None)
+
+
+def test_each_caller_of_a_shared_helper_gets_a_test():
+    assert [trials[0].split()[0] for trials in planned(*map(through, "aaabcde"))] == [f"test{n}" for n in "03456"]
+
+
+@pytest.mark.parametrize(("text", "count"), [("except TransactionCanceledException:", 3), ("put()", 1)])
+def test_a_conflict_that_cannot_be_mistaken_gets_one_test(text, count):
+    run = calls([write(operation="TransactWriteItems", faults=("conflict",))], **source(text))
+    assert sum(map(len, planned(run, run, run))) == count
+
+
+@pytest.mark.parametrize(
+    ("requests", "text", "expected"),
+    [
+        ([write()], "", []),
+        ([write()], "except ClientError:", [("failed-write", 0)]),
+        ([read("a"), write()], "", [("race", 1)]),
+        ([read("a"), write(outcome=CONDITION)], "", []),
+        ([write(), *[write(shape="in a loop")] * 9], "", [("race", 1), ("crash", 1)]),
+    ],
+)
+def test_where_a_repeated_call_is_interrupted(requests, text, expected):
+    assert list(repeat_positions(calls(requests, **source(text)))) == expected
+
+
+def test_calls_that_cannot_be_undone_or_have_opted_out_are_not_repeated():
+    run = through("a", "a", requests=[read("a"), write()])
+    assert [str(trial.injection) for trial in repeats_in(run)] == ["repeat:handle:1"]
+    others = [
+        replace(run, allows_repeats=False),
+        replace(run, requests=[*run.requests, Request(operation="InvokeFunction")]),
+        through("a", "a", "a", requests=[Request(operation="CreateTable"), read("a"), write()]),
+    ]
+    assert [list(repeats_in(other)) for other in others] == [[], [], []]
+
+
+@pytest.mark.parametrize("token", ["lost-response:PutItem:3", "stale-read:GetItem:2:5", "race:pay:1"])
 def test_a_token_is_parsed_as_it_is_printed(token):
     assert str(Injection.parse(token)) == token
 
@@ -144,13 +188,15 @@ def source(text, **more):
 VERDICTS = {
     "an idempotent retry": (calls([LOST, write(invocation_id="i", changed=False)]), None),
     "applied twice": (calls([LOST, write(invocation_id="i", changed=True)]), (FINDING, Problem.APPLIED_TWICE)),
-    "own condition": (calls([LOST, REFUSED_RETRY]), (FINDING, Problem.FAILED_OWN_CONDITION)),
-    "own condition, item inspected": (calls([LOST, REFUSED_RETRY, read("a")]), None),
-    "own condition, other item": (calls([LOST, REFUSED_RETRY, read("b")]), (FINDING, Problem.FAILED_OWN_CONDITION)),
-    "own condition, later call": (calls([LOST, REFUSED_RETRY], [read("a")]), (FINDING, Problem.FAILED_OWN_CONDITION)),
-    "own condition, inspected in vain": (
-        calls([LOST, REFUSED_RETRY, read("a")], failure=FAILED),
-        (FINDING, Problem.FAILED_OWN_CONDITION),
+    "own condition": (calls([LOST, REFUSED_RETRY], failure=FAILED), (FINDING, Problem.FAILED_OWN_CONDITION)),
+    "own condition, ignored on purpose": (calls([LOST, REFUSED_RETRY]), None),
+    "own condition, then added again": (
+        calls([replace(LOST, increments=True), REFUSED_RETRY, read("a"), INCREMENT]),
+        (FINDING, Problem.APPLIED_TWICE),
+    ),
+    "own condition, added again by a later call": (
+        calls([replace(LOST, increments=True), REFUSED_RETRY], [INCREMENT]),
+        None,
     ),
     "no retries": (calls([LOST], **raising("InternalServerError")), (NOT_HANDLED, Problem.FAILED)),
     "no retries, wrapped": (
@@ -179,6 +225,22 @@ VERDICTS = {
         calls([CONFLICT], **raising("SoldOut", cause="TransactionCanceledException")),
         (FINDING, Problem.FAILED),
     ),
+    "conflict taken for a failed condition": (
+        calls([CONFLICT], **source("except TransactionCanceledException:", failure=FAILED)),
+        (FINDING, Problem.FAILED),
+    ),
+    "conflict becomes an error response": (
+        calls([CONFLICT], **source("except TransactionCanceledException:", **raising("assert 500 == 200"))),
+        (NOT_HANDLED, Problem.FAILED),
+    ),
+    "conflict crashes an error path": (
+        calls([CONFLICT], **source("except TransactionCanceledException:", **raising("TypeError", is_crash=True))),
+        (NOT_HANDLED, Problem.FAILED),
+    ),
+    "conflict reaches a general handler": (
+        calls([CONFLICT], **source("except Exception:", failure=FAILED)),
+        (NOT_HANDLED, Problem.FAILED),
+    ),
     "counted twice": (Run([INCREMENT, replace(INCREMENT, changed=True), AGAIN]), (FINDING, Problem.APPLIED_TWICE)),
     "fails on a duplicate": (Run([replace(AGAIN, outcome="FunctionError")]), (FINDING, Problem.REFUSED_DUPLICATE)),
     "new timestamp": (Run([write(digest="1"), write(digest="2", changed=True), AGAIN]), None),
@@ -194,7 +256,7 @@ def test_verdict(name):
 
 @pytest.mark.parametrize(("operation", "words"), [("PutItem", "unique token"), ("DeleteItem", "item is gone")])
 def test_the_fix_for_a_failed_retry_suits_the_operation(operation, words):
-    run = calls([replace(request, operation=operation) for request in (LOST, REFUSED_RETRY)])
+    run = calls([replace(request, operation=operation) for request in (LOST, REFUSED_RETRY)], failure=FAILED)
     assert words in judge(run).fix
 
 
@@ -207,7 +269,9 @@ def test_a_stale_read_that_prevents_a_write_is_a_finding():
     ("run", "expected"),
     [
         (calls([read("a"), write()]), [Problem.LOST_UPDATE]),
+        (calls([read("a"), read("b"), write(operation="TransactWriteItems")]), [Problem.LOST_UPDATE]),
         (calls([read("a")], [write()]), []),
+        (calls([page(limit=11)], **source("Limit=limit + 1")), [Problem.PAGE_BY_LENGTH]),
         (calls([read("a"), write(expressions={"condition": "v = :v"}, increments=True)]), []),
         (calls([INCREMENT, replace(INCREMENT, caller=TEST_LINE)]), [Problem.UNGUARDED_INCREMENT]),
         (calls([read("a", expired=1)]), [Problem.EXPIRED]),
@@ -216,7 +280,27 @@ def test_a_stale_read_that_prevents_a_write_is_a_finding():
     ],
 )
 def test_advice(run, expected):
-    assert [one.problem for one in advice_for(run)] == expected
+    assert [one.problem for one in results_without_faults(run)] == expected
+
+
+FILTERED = {"limit": 5, "expressions": {"filter": "a", "key_condition": "id = :id"}, "operation": "Query"}
+
+
+@pytest.mark.parametrize(
+    ("changes", "text", "expected"),
+    [
+        pytest.param({"operation": "Scan"}, "scan()", [FINDING], id="scan"),
+        pytest.param({"last_key": {"id": 1, "day": 2}}, "query()", [FINDING], id="short page"),
+        pytest.param({"last_key": {"id": 1, "day": 2}, "limit": 1}, "query()", [Verdict.ADVICE], id="full page"),
+        pytest.param({"operation": "Scan"}, "", [Verdict.ADVICE], id="unknown source"),
+        pytest.param({"operation": "Scan"}, "return page['LastEvaluatedKey']", [], id="pages are handled"),
+        pytest.param({"last_key": {"id": 1}}, "query()", [], id="one item"),
+        pytest.param({"items_read": 0}, "query()", [], id="no item"),
+    ],
+)
+def test_a_limit_before_a_filter(changes, text, expected):
+    run = calls([page(**FILTERED | changes)], **source(text))
+    assert [one.verdict for one in results_without_faults(run)] == expected
 
 
 # --- Confirming
@@ -298,6 +382,14 @@ def test_a_failure_has_its_cause():
     assert "InternalServerError" in recording.run.failure.cause
 
 
+def test_an_accidental_exception_is_shown_with_its_line():
+    recording, item = recording_of(), None
+    with pytest.raises(TypeError) as error:
+        item["id"]
+    recording.fail(error.value, "")
+    assert recording.run.failure.summary.endswith('is not subscriptable in `item["id"]`')
+
+
 @pytest.mark.timeout(0)
 def test_the_time_limit_outlasts_code_that_swallows_it():
     def wait():
@@ -338,6 +430,40 @@ def test_accepted_findings_do_not_count_and_unused_lines_are_named(tmp_path):
     report = explored(Script(BROKEN, CLEAN, BROKEN), accepted=read_accepted(file, may_be_missing=False))
     assert (report.of(FINDING), len(report.of(Verdict.ACCEPTED))) == ([], 1)
     assert "accepted, but not found in this run: reorder Scan a b.py" in report.lines()
+
+
+def of_helper(caller, problem=Problem.APPLIED_TWICE):
+    path = "app.py:6 in store", f"orders.py:4 in {caller}"
+    request = write(caller="app.py:7 in <lambda>")
+    return Finding(problem, "crash", request, test="tests/a.py::b", replay="pytest", path=path, is_shared=True)
+
+
+@pytest.mark.parametrize(
+    ("place", "left"),
+    [("app.py::store from orders.py::pay", ["ship"]), ("app.py::store", []), ("app.py::<lambda>", [])],
+)
+def test_a_finding_in_a_helper_is_accepted_for_one_caller_or_for_all(place, left):
+    report = Report(frozenset([f"crash PutItem {place}"]))
+    for caller in ("pay", "ship"):
+        report.add(of_helper(caller))
+    assert [one.name for one in report.of(FINDING)] == [
+        f"crash PutItem app.py::store from orders.py::{n}" for n in left
+    ]
+    assert not any("not found" in line for line in report.lines())
+
+
+def test_the_report_has_the_worst_finding_first_and_each_line_once_with_paths_that_work():
+    report = Report(root="..")
+    report.add(Finding(Problem.FAILED, "reorder", read("a"), replay="pytest"))
+    report.add(Finding(Problem.LOST_UPDATE, "lost-update", of_helper("pay").request, Verdict.ADVICE))
+    for caller in ("pay", "ship"):
+        report.add(of_helper(caller))
+    places = [word for line in report.lines() for word in line.split() if word.startswith("../")]
+    assert places == ["../app.py:7:", "../orders.py:4", "../tests/a.py::b:", "../orders.py:4", "../app.py:20:"]
+
+
+def test_a_suite_without_a_passing_test_is_not_said_to_have_no_findings():
+    assert Report(tests=0).lines()[-1].startswith("nothing was explored")
 
 
 def test_a_wrong_or_missing_list_is_refused(tmp_path):
@@ -413,6 +539,17 @@ async def in_threads(*names):
     await asyncio.gather(*(asyncio.to_thread(listed, name) for name in names))
 def listed(*names):
     return [note(name) for name in names]
+def decorated(function):
+    def wrapper(*more):
+        return function(*more)
+    return wrapper
+def retried(send):
+    return send()
+def store(name):
+    retried(lambda: note(name))
+@decorated
+def handler(name):
+    store(name)
 """
 
 
@@ -445,6 +582,24 @@ def test_concurrent_requests_have_a_line_and_belong_to_their_call(application, f
     asyncio.run(scenario(getattr(application, function)))
     a, b, c = (application.origins[name] for name in "abc")
     assert (a.source, a.lines[0], a.step == b.step, a.step == c.step) == ("application", line, True, False)
+
+
+@pytest.mark.parametrize("function", ["gathered", "in_tasks", "in_threads"])
+def test_a_call_is_recognized_when_the_test_starts_the_event_loop(application, function):
+    def scenario():
+        asyncio.run(getattr(application, function)("a", "b"))
+
+    scenario()
+    assert {origin.call for origin in application.origins.values()} == {Call(function, 1)}
+
+
+def test_lambdas_and_decorators_do_not_hide_the_functions(application):
+    def scenario():
+        application.handler("a")
+
+    scenario()
+    origin = application.origins["a"]
+    assert (origin.path[:2], origin.call) == (("app.py:21 in store", "app.py:24 in handler"), Call("handler", 1))
 
 
 def test_two_calls_in_one_line_are_told_apart(application):

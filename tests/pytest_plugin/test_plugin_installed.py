@@ -56,6 +56,24 @@ def test_failover(trizone_cluster):
     with trizone_cluster.failover_after_write():
         assert asyncio.run(add_one()) == 12
 """
+RACES = """
+import asyncio
+import aioboto3, counter, pytest
+
+async def with_table(function):
+    async with aioboto3.Session().resource("dynamodb") as dynamodb:
+        await function(await dynamodb.Table("orders"))
+
+def test_ordinary():
+    asyncio.run(with_table(counter.add_one))
+
+def test_by_hand(trizone_cluster):
+    def race(table):
+        return trizone_cluster.async_race(lambda: counter.add_one(table), lambda: counter.add_one(table))
+
+    with pytest.raises(AssertionError, match="no serial order"):
+        asyncio.run(with_table(race))
+"""
 
 
 @pytest.fixture(scope="module")
@@ -96,6 +114,18 @@ def test_the_server_is_found_on_the_path(python, server, project):
     output = run([python, "-m", "pytest", "-q"], project, f"{server}:/usr/bin:/bin")
     assert "6 passed" in output, output
     assert list(project.glob("trizone-temporary-*")) == []
+
+
+def test_a_race_is_found_in_code_that_uses_aioboto3(python, server, project):
+    (project / "counter.py").write_text(
+        "async def add_one(table):\n"
+        "    item = (await table.get_item(Key={'id': 'a'}))['Item']\n"
+        "    await table.put_item(Item=item | {'n': item['n'] + 1})\n"
+    )
+    (project / "test_it.py").write_text(RACES)
+    output = run([python, "-m", "pytest", "-q", "--trizone-explore"], project, f"{server}:/usr/bin:/bin")
+    assert "2 passed" in output, output
+    assert "counter.py:3: PutItem on orders overwrote the change of a concurrent call" in output, output
 
 
 def test_two_workers_take_turns_on_a_running_secure_cluster(python, server, project):

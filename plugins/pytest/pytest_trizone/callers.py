@@ -2,25 +2,26 @@
 
 from __future__ import annotations
 
+import inspect
 import linecache
 import os
 import re
 import sys
 import sysconfig
 import threading
-from collections.abc import Iterable, MutableMapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator, MutableMapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache
-from itertools import takewhile
+from itertools import dropwhile, takewhile
 from pathlib import Path
 from traceback import walk_stack
 from types import FrameType
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, NamedTuple
 from urllib.parse import quote
 
 CALLER_HEADER: Final = "x-trizone-caller"
-_INVOCATION_ID: Final = "amz-sdk-invocation-id"
+INVOCATION_ID: Final = "amz-sdk-invocation-id"
 # Recognized by name, because a Lambda project may contain its own copy of these packages.
 _SDK: Final = frozenset(("boto3", "botocore", "aioboto3", "aiobotocore", __package__))
 _RUNNERS: Final = frozenset(("_pytest", "pluggy"))
@@ -37,6 +38,14 @@ _TEST_PATH: Final = re.compile(
 Source = Literal["application", "helper", "test"]
 
 
+class Call(NamedTuple):
+    """A call from test code into the application."""
+
+    function: str
+    # The 1-based position among the test's calls that have this function name and send a request.
+    number: int
+
+
 @dataclass(frozen=True, slots=True)
 class Origin:
     """The code that sent a request."""
@@ -48,6 +57,14 @@ class Origin:
     step: tuple[str, ...] | None = None
     # True if a library's paginator sent the request. It fetches the next page when its caller needs more items.
     is_paginated: bool = False
+    # `lines` without lambdas and the wrappers of decorators, whose names mean nothing in a report.
+    path: tuple[str, ...] = ()
+    call: Call | None = None
+
+    @property
+    def caller(self) -> str:
+        """`path::function` of the function that called the one that sent the request, or "" if a test did."""
+        return place_of(self.path[1]) if len(self.path) > 1 else ""
 
     @classmethod
     def of_caller(cls, caller: str) -> Origin:
@@ -62,6 +79,12 @@ def is_test_path(path: str) -> bool:
 def path_of(caller: str) -> str:
     """The path in `path:line in function`."""
     return re.sub(r":\d+( in .*)?$", "", caller)
+
+
+def place_of(caller: str) -> str:
+    """Turn `path:line in function` into `path::function`."""
+    function = caller.rpartition(" in ")[2] if " in " in caller else ""
+    return "::".join(filter(None, (path_of(caller), function)))
 
 
 @lru_cache(maxsize=1024)
@@ -86,12 +109,45 @@ def _runs_event_loop(frame: FrameType) -> bool:
     return frame.f_code.co_name == "run_forever" and frame.f_globals.get("__name__") == "asyncio.base_events"
 
 
-def _suspended(task: Any) -> list[FrameType]:
+def suspended_frames(task: Any) -> list[FrameType]:
     """The frames of an asyncio task that is waiting, innermost first."""
     frames, awaited = list[FrameType](), task.get_coro()
     while frame := getattr(awaited, "cr_frame", None):
         frames, awaited = [frame, *frames], awaited.cr_await
     return frames
+
+
+def _with_main_task(frames: Sequence[FrameType]) -> Iterator[FrameType]:
+    """Add the frames of the task that `asyncio.run` is waiting for, which has started the other tasks and threads."""
+    for frame in frames:
+        if frame.f_code.co_name == "run_until_complete" and hasattr(task := frame.f_locals.get("future"), "get_coro"):
+            yield from suspended_frames(task)
+        yield frame
+
+
+def _is_wrapper(frame: FrameType) -> bool:
+    return bool(frame.f_code.co_flags & inspect.CO_NESTED and frame.f_code.co_flags & inspect.CO_VARARGS)
+
+
+def _function_name(frame: FrameType) -> str:
+    """Return the name of a frame's function, or of the function that it wraps."""
+    enclosed = map(frame.f_locals.get, frame.f_code.co_freevars if _is_wrapper(frame) else ())
+    return next((one.__name__ for one in enclosed if inspect.isfunction(one)), frame.f_code.co_name).strip("<>")
+
+
+def _named(frames: Sequence[FrameType]) -> list[FrameType]:
+    """Leave out wrappers and recursion, and replace each lambda with the function that contains it."""
+    kept, remaining = list[FrameType](), list(frames)
+    while remaining:
+        code = (frame := remaining.pop(0)).f_code
+        if code.co_name.startswith("<"):
+            outer = next((at for at, other in enumerate(remaining) if code in other.f_code.co_consts), None)
+            if outer is not None:
+                del remaining[:outer]
+                continue
+        if not kept or not (_is_wrapper(frame) or code is kept[-1].f_code):
+            kept.append(frame)
+    return kept
 
 
 class Callers:
@@ -104,6 +160,10 @@ class Callers:
         self._renamed: dict[str, str] = {}
         # The origins by the SDK's invocation id. They are collected only while this is not None.
         self.origins: dict[str, Origin] | None = None
+        # The calls of those origins, by their outermost frames in the application
+        self.calls: dict[FrameType, Call] = {}
+        # Runs before each request of those calls. Its argument `blocks` is true for a synchronous client.
+        self.before_request: Callable[..., Awaitable[None]] | None = None
 
     def add_test_file(self, file: Path) -> None:
         """Treat a file as test code, even if its name does not look like a test's."""
@@ -116,44 +176,76 @@ class Callers:
     def source_of(self, line: str) -> str:
         return function_source(self._root, line)
 
-    def label(self, headers: MutableMapping[str, Any]) -> None:
-        """Add the calling line to a signed request. This is safe because botocore does not sign the changed headers."""
-        given = invocation_id = os.fsdecode(headers.get(_INVOCATION_ID, ""))
+    def is_own_class(self, kind: type) -> bool:
+        """Whether the project defines a class."""
+        return bool(self._path_of(getattr(sys.modules.get(kind.__module__), "__file__", None) or ""))
+
+    def label(self, headers: MutableMapping[str, Any], waiting: Sequence[FrameType] | None = None) -> Origin | None:
+        """Add the calling line to a signed request. This is safe because botocore does not sign the changed headers.
+
+        See `note` for `waiting`. Returns the request's origin, if origins are being collected.
+        """
+        given = invocation_id = os.fsdecode(headers.get(INVOCATION_ID, ""))
         if self.origins is not None and given in self.origins:
             # Either this is a retry, or the test has frozen uuid4 and all requests have the same id.
             if os.fsdecode(headers.get("amz-sdk-request", "")).partition(";")[0] == "attempt=1":
                 self._renamed[given] = f"{given}-{len(self.origins)}"
-            invocation_id = headers[_INVOCATION_ID] = self._renamed.get(given, given)
+            invocation_id = headers[INVOCATION_ID] = self._renamed.get(given, given)
         else:
             self._renamed.pop(given, None)
-        if caller := self.note(invocation_id):
+        if caller := self.note(invocation_id, waiting):
             headers[CALLER_HEADER] = caller
+        return (self.origins or {}).get(invocation_id)
 
-    def note(self, invocation_id: str) -> str:
-        """Record the origin of the request that this thread is about to send, and return its CALLER_HEADER value."""
+    def note(self, invocation_id: str, waiting: Sequence[FrameType] | None = None) -> str:
+        """Record the origin of the request that this thread is about to send, and return its CALLER_HEADER value.
+
+        `waiting` is given if the plugin made the call instead of a test. It holds the call's frames in other threads
+        and tasks.
+        """
         frames = [frame for frame, _ in walk_stack(sys._getframe())]
         is_paginated = any(frame.f_globals.get("__name__") in _PAGINATORS for frame in frames)
-        if self.origins is not None and not self._step(frames):
-            frames = [*takewhile(lambda one: not _runs_event_loop(one), frames), *self._waiting_test()]
-        lines = self.lines((frame, frame.f_lineno) for frame in frames)
+        if waiting is None and self.origins is not None and not self._step(frames):
+            waiting = self._waiting_test()
+        if waiting is not None:
+            frames = [*takewhile(lambda one: not _runs_event_loop(one), frames), *waiting]
+        frames = list(dict.fromkeys(_with_main_task(frames)))
+        own = self._lines_by_frame((frame, frame.f_lineno) for frame in frames)
+        lines = list(own.values())
         if self.origins is not None and lines:
             inner = [line for line in lines if not self.is_test(line)]
             source: Source = "application" if lines[0] in inner else "helper" if len(lines) > 1 else "test"
             step = self._step(frames)[source != "application" :]
-            self.origins[invocation_id] = Origin(source, (lines[0], *inner), step or None, is_paginated)
+            named = _named([frame for frame, line in own.items() if line in inner]) if source == "application" else []
+            path, call = tuple(own[frame] for frame in named), self._call_of(own) if named else None
+            lines_of_origin = tuple(dict.fromkeys((lines[0], *inner)))
+            self.origins[invocation_id] = Origin(source, lines_of_origin, step or None, is_paginated, path, call)
         return quote(lines[0], safe="/:", errors="replace") if lines else ""
 
     def lines(self, frames: Iterable[tuple[FrameType, int]]) -> list[str]:
         """Return `path:line in function` for each frame of the project. `frames` must be ordered innermost first."""
-        found: list[str] = []
+        return list(self._lines_by_frame(frames).values())
+
+    def _lines_by_frame(self, frames: Iterable[tuple[FrameType, int]]) -> dict[FrameType, str]:
+        found: dict[FrameType, str] = {}
         for frame, number in frames:
             package = str(frame.f_globals.get("__name__")).partition(".")[0]
             if package in _RUNNERS and found:
                 break
             name, path = frame.f_code.co_name, package not in _SDK and self._path_of(frame.f_code.co_filename)
             if path and name not in _COMPREHENSIONS:
-                found.append(f"{path}:{number} in {name}")
+                found[frame] = f"{path}:{number} in {name}"
         return found
+
+    def _call_of(self, lines: dict[FrameType, str]) -> Call | None:
+        """Return the call of the outermost application frame that test code has called."""
+        inside_test = dropwhile(lambda frame: not self.is_test(lines[frame]), reversed(lines))
+        if (entry := next((frame for frame in inside_test if not self.is_test(lines[frame])), None)) is None:
+            return None
+        if entry not in self.calls:
+            function = _function_name(entry)
+            self.calls[entry] = Call(function, 1 + sum(call.function == function for call in [*self.calls.values()]))
+        return self.calls[entry]
 
     def _step(self, frames: Iterable[FrameType]) -> tuple[str, ...]:
         """Return the positions in test code among `frames`. The instruction offset separates two calls on one line."""
@@ -168,7 +260,7 @@ class Callers:
         frame = sys._current_frames().get(threading.main_thread().ident or 0)
         stacks = [[one for one, _ in walk_stack(frame)] if frame else []]
         for one in filter(_runs_event_loop, stacks[0]):
-            stacks += map(_suspended, sys.modules["asyncio"].all_tasks(one.f_locals["self"]))
+            stacks += map(suspended_frames, sys.modules["asyncio"].all_tasks(one.f_locals["self"]))
         return max([], *stacks, key=self._step)
 
     def _path_of(self, filename: str) -> str:

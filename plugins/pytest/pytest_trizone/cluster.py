@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from base64 import b64encode
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from decimal import Decimal
 from functools import partial
 from pathlib import Path
@@ -20,6 +20,8 @@ if TYPE_CHECKING:
 
 # The longest delay, which in a test means "until it is healed".
 DELAY_S_MAX: Final = 600.0
+
+Check = Callable[[Any, Any], object]
 
 
 class Fault:
@@ -217,6 +219,33 @@ class Cluster:
         fault, self._has_injected = response["fault"], True
         heal = partial(self._call, "heal", fault=fault)
         return RequestFault(response["target"], heal, lambda: int(self._call("injections", fault=fault)["count"]))
+
+    # --- Races
+
+    def race(self, first: Callable[[], object], second: Callable[[], object], *, check: Check | None = None) -> None:
+        """Run two functions in every order of their requests, each time from the current items.
+
+        Raises AssertionError for an order whose result differs from running them one after the other. If `check` is
+        given, it decides instead. It is called after each order with what the two functions have returned or raised.
+        """
+        __tracebackhide__ = True
+        from .races.stepping import complete
+
+        complete(self._race(first, second, check, blocks=True))
+
+    async def async_race(
+        self, first: Callable[[], object], second: Callable[[], object], *, check: Check | None = None
+    ) -> None:
+        """Like `race`, but async functions run in the test's event loop, so they can use the test's async clients."""
+        __tracebackhide__ = True
+        await self._race(first, second, check, blocks=False)
+
+    def _race(self, first: Any, second: Any, check: Check | None, *, blocks: bool) -> Coroutine[None, None, None]:
+        __tracebackhide__ = True
+        from .races.race import race
+
+        self._has_injected = True
+        return race(self._call, lambda region: self.client_for(region=region), (first, second), check, blocks=blocks)
 
     # --- Nodes
 

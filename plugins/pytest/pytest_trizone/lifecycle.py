@@ -287,7 +287,7 @@ class Lifecycle:
             kept = {name for one in self.scopes.fixtures for name in one.variables & REGION_VARIABLES}
             kept |= self._running[-1].variables if self._running else set()
             if self._redirect is None:
-                self._redirect = self.shared.redirect(self._on_request, self.callers.label)
+                self._redirect = self.shared.redirect(self._on_request, self.callers)
             else:
                 self._redirect.renew(self.shared.addresses)
             values = {name: one for name, one in self.shared.variables().items() if name not in kept}

@@ -14,6 +14,7 @@ import pytest
 from .errors import InvalidUsage
 
 DEFAULT_REGION: Final = "us-east-1"
+NO_REPEATS_MARKER: Final = "no_trizone_repeats: an exploration must not repeat this test's calls into the application"
 MARKER: Final = "trizone(seed=PATHS, seed_parameters=DICT): replace trizone_seed ([] loads none), or set its parameters"
 EXEMPTING_MARKER: Final = "no_trizone: exempt this test from trizone_autouse"
 _INT_TYPE_SINCE: Final = (8, 4)
@@ -61,6 +62,7 @@ def add_options(parser: pytest.Parser, pytest_version: tuple[int | str, ...]) ->
     parser.addini("trizone_config", "a cluster.yaml with further settings")
     parser.addini("trizone_connect", "control URL of a running cluster to use (overridden by TRIZONE_CONNECT)")
     parser.addini("trizone_connect_endpoints", "URLs of that cluster's routers, if its ports are mapped", type="args")
+    parser.addini("trizone_repeats", "let an exploration repeat calls (default: true)", type="bool", default=True)
     parser.addini("trizone_accepted", "file with the findings that do not fail a run (default: trizone-accepted.txt)")
 
 

@@ -13,7 +13,7 @@ from .cluster import Cluster
 from .environment import DEFAULT_SESSION
 from .hooks import Hooks
 from .lifecycle import Lifecycle
-from .options import EXEMPTING_MARKER, MARKER, add_flags, add_options
+from .options import EXEMPTING_MARKER, MARKER, NO_REPEATS_MARKER, add_flags, add_options
 
 _HOOKS = "trizone-hooks"
 
@@ -33,8 +33,8 @@ def pytest_cmdline_main(config: pytest.Config) -> Iterator[None]:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", MARKER)
-    config.addinivalue_line("markers", EXEMPTING_MARKER)
+    for marker in (MARKER, EXEMPTING_MARKER, NO_REPEATS_MARKER):
+        config.addinivalue_line("markers", marker)
     options = config.option
     injects_faults = options.trizone_explore or options.trizone_replay is not None
     hooks = Hooks(config, is_autouse=injects_faults)

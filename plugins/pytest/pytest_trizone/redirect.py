@@ -12,7 +12,7 @@ from __future__ import annotations
 import os
 import socket
 import threading
-from collections.abc import Callable, MutableMapping
+from collections.abc import Callable
 from functools import lru_cache
 from typing import Any, Final
 from weakref import WeakKeyDictionary
@@ -26,7 +26,10 @@ from botocore.httpsession import URLLib3Session  # type: ignore[import-untyped]
 from botocore.session import Session  # type: ignore[import-untyped]
 
 from .addresses import Addresses
+from .callers import CALLER_HEADER, Callers
 from .clients import installed
+from .races.stepping import CURRENT, complete
+from .races.tables import IS_INTERNAL
 
 SERVICES: Final = ("dynamodb", "dynamodbstreams")
 # Beyond this number, the oldest pool is evicted. It closes its connections when its last request has ended.
@@ -49,14 +52,11 @@ class Redirect:
         connections: dict[tuple[object, ...], Any],
         uses_region: Callable[[str], None],
         knows_key: Callable[[str, str], bool],
-        label: Callable[[MutableMapping[str, str]], None],
+        callers: Callers,
     ) -> None:
-        """`connections` outlives this object. `knows_key` returns whether the cluster issued a key and token.
-
-        `label` is called with the headers of each request that is about to be sent.
-        """
+        """`connections` outlives this object. `knows_key` returns whether the cluster issued a key and token."""
         self._addresses = addresses
-        self._label = label
+        self._callers = callers
         self._uses_region = uses_region
         self._knows_key = lru_cache(KEYS_CACHED_MAX)(knows_key)
         self._lock = threading.Lock()
@@ -91,14 +91,16 @@ class Redirect:
         def resolve_endpoint(
             client: Any, operation_model: Any, params: Any, request_context: Any, *more: Any, **named: Any
         ) -> Any:
-            resolved = self._route(client) or resolve(client, operation_model, params, request_context, *more, **named)
+            resolved = self._route(client, operation_model, params) or resolve(
+                client, operation_model, params, request_context, *more, **named
+            )
             self._choose_credentials(client, request_context, Credentials)
             return resolved
 
         def send_request(endpoint: Any, request: Any) -> Any:
             if endpoint not in self._configs:
                 return send(endpoint, request)
-            self._label(request.headers)
+            complete(self._before_send(endpoint, request, blocks=True))
             return self._connections_of(endpoint).send(request)
 
         self._patches.setattr(Endpoint, "_send", send_request)
@@ -118,7 +120,7 @@ class Redirect:
         async def resolve_endpoint(
             client: Any, operation_model: Any, params: Any, request_context: Any, *more: Any, **named: Any
         ) -> Any:
-            resolved = self._route(client) or await resolve(
+            resolved = self._route(client, operation_model, params) or await resolve(
                 client, operation_model, params, request_context, *more, **named
             )
             self._choose_credentials(client, request_context, credentials_type)
@@ -127,7 +129,7 @@ class Redirect:
         async def send_request(endpoint: Any, request: Any) -> Any:
             config, own = self._configs.get(endpoint), endpoint.http_session
             if config is not None:
-                self._label(request.headers)
+                await self._before_send(endpoint, request, blocks=False)
             is_tls = request.url.startswith("https:")
             if config is None or not (is_tls or own._proxy_config.proxy_url_for(request.url)):
                 return await send(endpoint, request)
@@ -145,11 +147,23 @@ class Redirect:
         self._patches.setattr(client_type, "_resolve_endpoint_ruleset", resolve_endpoint)
         self._patches.setattr(session_type, "_create_client", create_client)
 
-    def _route(self, client: Any) -> tuple[str, dict[str, str], dict[str, str]] | None:
+    async def _before_send(self, endpoint: Any, request: Any, *, blocks: bool) -> None:
+        """Label a request with its calling line, and hold it back for as long as a race requires."""
+        if IS_INTERNAL.get():
+            request.headers[CALLER_HEADER] = "trizone"
+        elif (call := CURRENT.get()) is not None:
+            self._callers.label(request.headers, call.waiting_frames())
+            await call.before_request(self._configs[endpoint].region_name, request, blocks=blocks)
+        elif (origin := self._callers.label(request.headers)) and origin.call and self._callers.before_request:
+            await self._callers.before_request(origin.call, blocks=blocks)
+
+    def _route(self, client: Any, operation: Any, params: Any) -> tuple[str, dict[str, str], dict[str, str]] | None:
         """Return the redirected URL, extra headers and properties, or None if the client is for another service."""
         if client.meta.service_model.service_name not in SERVICES:
             return None
         self._uses_region(client.meta.region_name)
+        if (call := CURRENT.get()) is not None:
+            call.on_parameters(operation.name, params)
         self._configs[client._endpoint] = client.meta.config
         endpoints, own = self._addresses.endpoints_of(client.meta.region_name), client.meta.endpoint_url
         return own if own in endpoints else endpoints[0], {}, {}

@@ -13,6 +13,7 @@ from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
 
 from .addresses import NOWHERE, Addresses
+from .callers import Callers
 from .clients import Clients
 from .cluster import Cluster
 from .control import Control
@@ -120,7 +121,7 @@ class SharedCluster:
             values[DEFAULT_SESSION] = session
         return values
 
-    def redirect(self, on_request: Callable[[str], None], label: Callable[[Any], None]) -> Redirect | None:
+    def redirect(self, on_request: Callable[[str], None], callers: Callers) -> Redirect | None:
         """Redirect the clients of this process. `on_request` gets each request's region, and can refuse it."""
         if not self._clients.has_botocore:
             return None
@@ -129,7 +130,7 @@ class SharedCluster:
         def knows_key(access_key: str, token: str) -> bool:
             return bool(self.call("knows_key", access_key=access_key, token=token)["known"])
 
-        return Redirect(self.addresses, self._clients.connections, on_request, knows_key, label)
+        return Redirect(self.addresses, self._clients.connections, on_request, knows_key, callers)
 
     @contextmanager
     def for_test(self) -> Iterator[Cluster]:

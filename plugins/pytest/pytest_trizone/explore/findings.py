@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from typing import Final
 
-from ..callers import path_of
+from ..callers import place_of
 from ..request_log import Request
 
 
@@ -22,14 +23,24 @@ class Verdict(Enum):
 
 
 class Problem(Enum):
-    FAILED = "failed"
-    APPLIED_TWICE = "applied-twice"
-    FAILED_OWN_CONDITION = "failed-own-condition"
+    """What went wrong, worst first: lost data, wrong data, wrong responses, and then risks."""
+
+    SWALLOWED = "swallowed"
+    OVERWRITTEN = "overwritten"
     NOT_RESENT = "not-resent"
-    NOT_CONTINUED = "not-continued"
+    HALF_DONE = "half-done"
+    APPLIED_TWICE = "applied-twice"
+    REPLACED_ID = "replaced-id"
+    EXTRA_ITEM = "extra-item"
     REFUSED_DUPLICATE = "refused-duplicate"
+    LIMIT_BEFORE_FILTER = "limit-before-filter"
+    NOT_CONTINUED = "not-continued"
+    FAILED = "failed"
+    FAILED_OWN_CONDITION = "failed-own-condition"
+    BOTH_ACCEPTED = "both-accepted"
     LOST_UPDATE = "lost-update"
     UNGUARDED_INCREMENT = "unguarded-increment"
+    PAGE_BY_LENGTH = "page-by-length"
     EXPIRED = "expired"
     WASTEFUL_FILTER = "wasteful-filter"
 
@@ -65,10 +76,36 @@ _FAULTS: Final = {
         "got a stream record that it had already processed",
         "store the record's eventID in the same transaction as its effect, on condition that it is new",
     ),
+    "error": ("failed", "let the error reach the caller, unless this write is optional"),
+    "race": ("raced with another call", "repeat the check in the write's condition, or in a transaction"),
+    "crash": ("was not sent", "make the writes one transaction, or let a retry continue where the call stopped"),
 }
 # For each problem: a more specific description and fix than in _FAULTS. An empty fix means the fault's fix.
 _PROBLEMS: Final = {
+    Problem.SWALLOWED: ("{happened} and was never sent again, but the call succeeded", ""),
+    Problem.OVERWRITTEN: (
+        "overwrote the change of a concurrent call",
+        "let DynamoDB do the change, with ADD or list_append, or add a condition on a version and retry",
+    ),
+    Problem.HALF_DONE: ("is never sent if the call dies before it, because the retry does not finish the work", ""),
     Problem.APPLIED_TWICE: ("was applied twice when {cause}", ""),
+    Problem.REPLACED_ID: (
+        "replaced the item of a concurrent call, whose caller now has an id that is not stored",
+        "add the condition attribute_not_exists, and use the stored item if it fails",
+    ),
+    Problem.EXTRA_ITEM: (
+        "created an extra item when {cause}",
+        "derive the item's key from the request instead of generating it, or guard the write in a transaction",
+    ),
+    Problem.LIMIT_BEFORE_FILTER: (
+        "applies its Limit before its filter, so it misses matching items",
+        "follow LastEvaluatedKey until there are enough items, or select them with a key condition",
+    ),
+    Problem.BOTH_ACCEPTED: ("let two concurrent calls succeed, although a second call is normally refused", ""),
+    Problem.PAGE_BY_LENGTH: (
+        "asks for one more item to see if there is a next page, but the 1 MB limit can also end a page",
+        "treat a page that has a LastEvaluatedKey as incomplete, however few items it has",
+    ),
     Problem.FAILED_OWN_CONDITION: (
         "succeeded, but its response was lost, and the retry failed its own condition",
         "store a unique token with the item; when the condition fails, check whether the stored token is yours",
@@ -96,7 +133,31 @@ _PROBLEMS: Final = {
         "select the items with a key condition, on an index if necessary",
     ),
 }
-_CAUSES: Final = {"lost-response": "its response was lost", "duplicate": "a stream record was delivered again"}
+_CAUSES: Final = {
+    "lost-response": "its response was lost",
+    "duplicate": "a stream record was delivered again",
+    "race": "two calls ran at the same time",
+    "crash": "the call died after it and was made again",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Evidence:
+    """What repeating a call has shown."""
+
+    # The lines of a table with the requests of the calls
+    requests: Sequence[str] = ()
+    item: str = ""
+    expected_item: str = ""
+
+    def lines(self) -> list[str]:
+        table = [f"        {row}" for row in self.requests]
+        return [*table, *labelled({"stored": self.item, "correct": self.expected_item})]
+
+
+def labelled(texts: Mapping[str, str]) -> list[str]:
+    """Return an indented line for each text that is not empty."""
+    return [f"    {label + ':':8} {text}" for label, text in texts.items() if text]
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,6 +172,16 @@ class Finding:
     symptom: str = ""
     test: str = ""
     replay: str = ""
+    evidence: Evidence = Evidence()
+    # As in Origin
+    path: tuple[str, ...] = ()
+    # Whether several functions send requests through the request's line. Each then has its own findings.
+    is_shared: bool = False
+
+    @property
+    def caller(self) -> str:
+        """`path:line in function` of the function that called the one that sent the request, or empty."""
+        return self.path[1] if len(self.path) > 1 else ""
 
     @property
     def line(self) -> str:
@@ -119,21 +190,28 @@ class Finding:
 
     @property
     def identity(self) -> tuple[str, ...]:
-        """The key by which findings are deduplicated."""
-        return self.kind, self.request.operation, self.request.caller or self.request.shape
+        """The key by which findings are deduplicated. It ends with the caller only for a shared line."""
+        callers = [place_of(self.caller)] if self.is_shared and self.caller else []
+        return self.kind, self.request.operation, self.request.caller or self.request.shape, *callers
 
     @property
     def name(self) -> str:
         """The finding's entry in the file of accepted findings. It has no line number, so that it survives edits."""
-        caller = self.request.caller
-        function = caller.rpartition(" in ")[2] if " in " in caller else ""
-        place = "::".join(filter(None, (path_of(caller), function))) or self.request.shape
-        return f"{self.kind} {self.request.operation} {place}"
+        return self.names[0 if self.is_shared else -2]
+
+    @property
+    def names(self) -> list[str]:
+        """The entries that accept the finding: for its caller, for all callers, and by the name of a lambda."""
+        function = place_of(self.path[0] if self.path else self.request.caller) or self.request.shape
+        places = [f"{function} from {place_of(self.caller)}"] if self.caller else []
+        places += [function, place_of(self.request.caller) or function]
+        return [f"{self.kind} {self.request.operation} {place}" for place in places]
 
     @property
     def description(self) -> str:
         request = self.request
-        happened = (_PROBLEMS.get(self.problem) or _FAULTS[self.kind])[0].format(cause=_CAUSES.get(self.kind))
+        fault = _FAULTS.get(self.kind, ("", ""))
+        happened = _PROBLEMS.get(self.problem, fault)[0].format(cause=_CAUSES.get(self.kind), happened=fault[0])
         target = ", ".join(request.tables) + (f" (index {request.index})" if request.index else "")
         return f"{request.operation} on {target} {happened}"
 

@@ -10,7 +10,7 @@ import os
 import shlex
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
@@ -23,10 +23,12 @@ from _pytest.main import pytest_runtestloop as run_suite
 from ..errors import InvalidUsage
 from ..hooks import add_last_requests
 from ..lifecycle import Lifecycle
-from .findings import Verdict
-from .planning import Injection
+from ..races.race import CALL_S_MAX
+from .advice import results_without_faults
+from .findings import Finding, Verdict, labelled
+from .planning import EXPERIMENTS, LIMIT_BEFORE_FILTER, REPEAT, Injection
 from .recording import Recording, time_limit
-from .report import ACCEPTED_FILE, Report, read_accepted, require_writable
+from .report import ACCEPTED_FILE, Report, printable, read_accepted, require_writable
 from .runs import Run
 from .suite import Suite
 from .verdicts import logged_findings
@@ -34,6 +36,10 @@ from .verdicts import logged_findings
 # A rerun may take TIME_LIMIT_FACTOR times as long as the test, plus TIME_LIMIT_MARGIN_S.
 TIME_LIMIT_FACTOR: Final = 5
 TIME_LIMIT_MARGIN_S: Final = 15.0
+# The margin for each run of a repeated call
+CALL_MARGIN_S: Final = 3.0
+# A rerun that repeats a call makes it about this many times at most.
+REPEATS_PER_RERUN: Final = 30
 # freezegun replaces this function in every module, but not inside a partial.
 _monotonic: Final = partial(time.monotonic)
 _REPORTING_HOOKS: Final = frozenset(
@@ -55,11 +61,12 @@ class _Recorder:
         self._recording = Recording(lifecycle, None)
         self._is_in_call = False
         self._limit_s = self._setup_s = 0.0
+        self._call_limit_s = CALL_S_MAX
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_setup(self, item: pytest.Item) -> Iterator[None]:
         self._lifecycle.callers.add_test_file(item.path)
-        self._recording = Recording(self._lifecycle, self._injection)
+        self._recording = Recording(self._lifecycle, self._injection, self._call_limit_s)
 
         def start() -> None:
             self._recording.start()
@@ -97,16 +104,40 @@ class _Recorder:
 class Replay(_Recorder):
     """Runs the selected tests with one fault. A passing test is failed if the request log shows a bug."""
 
+    def pytest_runtest_protocol(self, item: pytest.Item) -> None:
+        if self._injection and self._injection.kind in EXPERIMENTS and not _allows_repeats(item):
+            item.add_marker(pytest.mark.skip(reason="its calls must not be repeated"))
+
     def _ended(self, item: pytest.Item, report: pytest.TestReport) -> None:  # noqa: ARG002
-        run = replace(self._recording.run, includes_helpers=True)
-        if not report.passed:
+        run, kind = replace(self._recording.run, includes_helpers=True), self._injection and self._injection.kind
+        if kind in EXPERIMENTS and not run.obstacle and not report.skipped:
+            # The test's own assertions do not count, because they expect a single call.
+            problem = _text_of(run.repeated)
+        elif not report.passed:
             return
-        if finding := next(logged_findings(run), None):
-            report.outcome, report.longrepr = "failed", f"{finding.headline}\nfix: {finding.fix}"
+        elif kind in EXPERIMENTS:
+            problem = f"{self._injection} is one of the {run.obstacle}; explore the test again"
+        elif kind == LIMIT_BEFORE_FILTER:
+            problem = _text_of([one for one in results_without_faults(run) if one.verdict is Verdict.FINDING])
         elif not run.injections:
-            report.outcome = "failed"
-            report.longrepr = f"{self._injection} was not injected: the test sent no such request; explore it again"
-        add_last_requests(report, self._lifecycle)
+            problem = f"{self._injection} was not injected: the test sent no such request; explore it again"
+        else:
+            problem = _text_of(list(logged_findings(run)))
+        if problem:
+            report.outcome, report.longrepr = "failed", problem
+        elif report.when == "call":
+            report.outcome, report.longrepr = "passed", None
+        if kind not in EXPERIMENTS:
+            add_last_requests(report, self._lifecycle)
+
+
+def _text_of(findings: Sequence[Finding]) -> str:
+    texts = {one.identity: [one.headline, *one.evidence.lines(), *labelled({"fix": one.fix})] for one in findings}
+    return "\n".join(printable(line) for lines in texts.values() for line in lines)
+
+
+def _allows_repeats(item: pytest.Item) -> bool:
+    return item.config.getini("trizone_repeats") and item.get_closest_marker("no_trizone_repeats") is None
 
 
 class Explorer(_Recorder):
@@ -117,6 +148,7 @@ class Explorer(_Recorder):
         self._config = config
         given = config.getini("trizone_accepted")
         self._report = Report(read_accepted(config.rootpath / (given or ACCEPTED_FILE), may_be_missing=not given), 0)
+        self._report.root = Path(os.path.relpath(config.rootpath, config.invocation_params.dir)).as_posix()
         names = config.getoption("trizone_json"), config.getoption("trizone_junit")
         self._files = [config.invocation_params.dir / name if name else None for name in names]
         for file in filter(None, self._files):
@@ -136,7 +168,7 @@ class Explorer(_Recorder):
             self._report.leave_out(run.obstacle or "tests that are not functions or methods")
         else:
             self._tests[item.nodeid] = item, self._setup_s + report.duration
-            self._suite.record(item.nodeid, run, report.duration)
+            self._suite.record(item.nodeid, replace(run, allows_repeats=_allows_repeats(item)), report.duration)
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtestloop(self, session: pytest.Session) -> bool:
@@ -159,7 +191,10 @@ class Explorer(_Recorder):
     def rerun(self, test: str, injection: Injection | None) -> Run:
         item: Any = self._tests[test][0]
         self._tear_down(item.session, item)
-        self._injection, self._limit_s = injection, TIME_LIMIT_FACTOR * self._tests[test][1] + TIME_LIMIT_MARGIN_S
+        seconds = self._tests[test][1]
+        factor = REPEATS_PER_RERUN if injection and injection.kind == REPEAT else TIME_LIMIT_FACTOR
+        self._injection, self._limit_s = injection, factor * seconds + TIME_LIMIT_MARGIN_S
+        self._call_limit_s = TIME_LIMIT_FACTOR * seconds + CALL_MARGIN_S
         item._report_sections.clear()
         # With its parent as the next item, pytest keeps the fixtures of wider scopes.
         self._config.hook.pytest_runtest_protocol(item=item, nextitem=item.parent)
@@ -243,6 +278,10 @@ def hooks_for(config: pytest.Config, lifecycle: Lifecycle) -> Replay | Explorer:
     token, budget_s = config.option.trizone_replay, config.option.trizone_budget
     if budget_s is not None and not budget_s > 0:
         raise pytest.UsageError("--trizone-budget must be a positive number of seconds")
+    try:
+        config.getini("trizone_repeats")
+    except ValueError as error:
+        raise pytest.UsageError(f"trizone_repeats: {error}") from None
     try:
         return Explorer(config, lifecycle) if token is None else Replay(lifecycle, Injection.parse(token))
     except ValueError as error:

@@ -4,24 +4,39 @@ from __future__ import annotations
 
 import json
 import re
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from ..callers import Call, place_of
 from ..request_log import Request
-from .runs import Run, identities
+from .runs import DELIVERY, TRANSACTIONS, Run, identities
 
 STALE: Final = ("stale-read", "index-lag")
 # SDKs absorb a single throttle, error or delay, so those are not tried.
 KINDS: Final = ("lost-response", "unprocessed", "short-page", *STALE, "reorder", "conflict", "duplicate")
+# The experiments with a repeated call. A rerun of the kind REPEAT does them all.
+EXPERIMENTS: Final = ("race", "crash", "failed-write")
+REPEAT: Final = "repeat"
+# The kind of the finding that needs no fault
+LIMIT_BEFORE_FILTER: Final = "limit-before-filter"
 TESTS_PER_COMBINATION_MAX: Final = 3
-_TRANSACTIONS: Final = ("TransactWriteItems", "ExecuteTransaction")
+# A line with many callers gets further tests, so that each caller has one.
+CALLERS_PER_COMBINATION_MAX: Final = 10
+# The number of writes of one call at which each experiment is done
+POSITIONS_MAX: Final = 5
+_CATCHES: Final = r"\b(except|suppress|finally|return_exceptions)\b"
+_MINOR: Final = "minor"
+_CHANGES_TABLES: Final = ("CreateTable", "UpdateTable", "DeleteTable")
 
 
 @dataclass(frozen=True, slots=True)
 class Injection:
-    """One fault at one request of a test. Its text is the argument of --trizone-replay."""
+    """One fault at one request of a test. Its text is the argument of --trizone-replay.
+
+    For an experiment, `operation` and `position` are the members of the Call that is repeated.
+    """
 
     kind: str
     operation: str
@@ -37,9 +52,17 @@ class Injection:
     def parse(cls, text: str) -> Injection:
         """Parse the argument of --trizone-replay. Raises ValueError."""
         match = re.fullmatch(r"([a-z-]+):(\w+):([1-9][0-9]*)(?::([1-9][0-9]*))?", text)
-        if match is None or match[1] not in KINDS or (match[4] and match[1] not in STALE):
+        if (
+            match is None
+            or match[1] not in (*KINDS, *EXPERIMENTS, LIMIT_BEFORE_FILTER)
+            or (match[4] and match[1] not in STALE)
+        ):
             raise ValueError(f"expected the token of a finding, such as lost-response:UpdateItem:1, not {text!r}")
         return cls(match[1], match[2], int(match[3]), int(match[4] or 1))
+
+    def for_result(self, kind: str) -> Injection:
+        """Return the injection that replays only the result of this kind."""
+        return replace(self, kind=kind if kind in EXPERIMENTS else "failed-write") if self.kind == REPEAT else self
 
     @property
     def rule(self) -> dict[str, Any]:
@@ -53,17 +76,16 @@ class Trial:
 
     injection: Injection
     request: Request
-    # The call path from the test to the request, innermost first.
-    lines: tuple[str, ...]
+    # Trials with the same combination are alike, so only a few of them are run.
+    combination: tuple[str, ...]
+    # What else sets this trial apart from them: for a fault, the lines from the request to the test.
+    variant: tuple[str, ...]
+    # As in Origin
+    path: tuple[str, ...]
     # Whether the call that sends the request also writes.
     call_writes: bool
     test: str = ""
     duration_s: float = 0.0
-
-    @property
-    def combination(self) -> tuple[str, ...]:
-        """The fault, calling line and request shape. The table is omitted, because many suites use random names."""
-        return self.injection.kind, self.request.caller, self.request.shape
 
 
 def trials_in(run: Run) -> Iterator[Trial]:
@@ -72,17 +94,67 @@ def trials_in(run: Run) -> Iterator[Trial]:
     for at, request in enumerate(run.requests):
         for kind in request.faults:
             positions[kind, request.operation] += 1
-            lines = run.origin(request).lines
-            way = kind, request.shape, lines
+            origin = run.origin(request)
+            way = kind, request.shape, origin.lines
             if way in seen or not run.is_application(request) or not _could_matter(kind, request):
                 continue
             if missed_write := writes.latest_for(request) if kind in STALE else 1:
                 seen.add(way)
                 injection = Injection(kind, request.operation, positions[kind, request.operation], missed_write)
-                yield Trial(injection, request, lines, request.is_write or run.call_writes(at))
+                # The table is no part of the combination, because many suites use random names.
+                combination = kind, request.caller, request.shape
+                call_writes = request.is_write or run.call_writes(at)
+                trial = Trial(injection, request, combination, origin.lines, origin.path, call_writes)
+                # Such a conflict can at worst be "not handled", which one test shows as well as many.
+                is_minor = kind == "conflict" and not run.may_mistake_conflict(request)
+                yield replace(trial, combination=(*combination, _MINOR), variant=(), path=()) if is_minor else trial
         if request.is_write:
             # Data that the test itself writes represents old data, which a stale read would not miss.
-            writes.add(request, is_relevant=request.outcome == "ok" and run.is_application(request))
+            writes.add(request, is_old=not run.is_application(request))
+
+
+def repeats_in(run: Run) -> Iterator[Trial]:
+    """Yield a trial for each call into the application that is worth repeating."""
+    # A stream function would also run for the writes that restore the items.
+    if not run.allows_repeats or any(request.operation == DELIVERY for request in run.requests):
+        return
+    calls: dict[Call, list[Request]] = defaultdict(list)
+    guarded: set[Call] = set()
+    for at, request in enumerate(run.requests):
+        if call := run.origin(request).call:
+            calls[call].append(request)
+            if len(calls[call]) == 1 and at and _is_guard(run, run.requests[at - 1], request):
+                guarded.add(call)
+    for call, requests in calls.items():
+        is_repeatable = call not in guarded and not any(one.operation in _CHANGES_TABLES for one in requests)
+        if is_repeatable and any(repeat_positions(replace(run, requests=requests))):
+            writes = [request for request in requests if request.is_write]
+            lines = sorted({line for write in writes for line in run.origin(write).lines})
+            variant = tuple(dict.fromkeys(f"{one.caller} {one.shape} {one.outcome}" for one in requests))
+            yield Trial(Injection(REPEAT, *call), writes[0], (REPEAT, *lines), variant, (), call_writes=True)
+
+
+def _is_guard(run: Run, earlier: Request, first: Request) -> bool:
+    """Whether a library has written on behalf of a call before its `first` request, as an idempotency decorator does.
+
+    Only the project's own function would be repeated, without that protection.
+    """
+    line_of_test = (run.origin(first).step or ("",))[0].rpartition(" at ")[0]
+    return earlier.is_write and not run.is_application(earlier) and earlier.caller == line_of_test
+
+
+def repeat_positions(call: Run) -> Iterator[tuple[str, int]]:
+    """Yield each experiment with the position of a write at which to do it. `call` has the requests of one call."""
+    writes = [at for at, request in enumerate(call.requests) if request.is_write and request.outcome == "ok"]
+    candidates = {
+        "race": [at for at in writes if at > 0],
+        "crash": writes[1:],
+        "failed-write": [at for at in writes if call.mentions(call.requests[at], _CATCHES)],
+    }
+    for kind, positions in candidates.items():
+        # The first write of a loop stands for the others.
+        firsts = {(call.requests[at].shape, call.origin(call.requests[at]).lines): at for at in reversed(positions)}
+        yield from ((kind, at) for at in sorted(firsts.values())[:POSITIONS_MAX])
 
 
 def _could_matter(kind: str, request: Request) -> bool:
@@ -102,11 +174,13 @@ class _Writes:
         # The number of the latest write, by item, by key attribute value and by table.
         self._latest: dict[object, int] = {}
 
-    def add(self, write: Request, *, is_relevant: bool) -> None:
+    def add(self, write: Request, *, is_old: bool) -> None:
         self._count += 1
-        if is_relevant:
+        if write.outcome == "ok":
             values = [(one["table"], json.dumps(value)) for one in write.keys for value in one["key"].values()]
-            self._latest |= dict.fromkeys([*identities(write.keys), *values, *write.tables], self._count)
+            self._latest |= dict.fromkeys(
+                [*identities(write.keys), *values, *write.tables], 0 if is_old else self._count
+            )
 
     def latest_for(self, read: Request) -> int:
         """Return the number of the application's latest write that the read could return, or 0 if there is none."""
@@ -120,16 +194,16 @@ class Plan:
     """Collects the trials of a suite's passing tests."""
 
     def __init__(self) -> None:
-        # The best trials by combination, then by call path.
+        # The best trials by combination, then by variant.
         self._trials: dict[tuple[str, ...], dict[tuple[str, ...], list[Trial]]] = {}
         self._transactional_tables: set[str] = set()
 
     def add(self, run: Run, test: str = "", duration_s: float = 0.0) -> None:
         for request in run.requests:
-            if request.operation in _TRANSACTIONS:
+            if request.operation in TRANSACTIONS:
                 self._transactional_tables.update(request.tables)
-        for trial in trials_in(run):
-            similar = self._trials.setdefault(trial.combination, {}).setdefault(trial.lines, [])
+        for trial in (*repeats_in(run), *trials_in(run)):
+            similar = self._trials.setdefault(trial.combination, {}).setdefault(trial.variant, [])
             similar.append(replace(trial, test=test, duration_s=duration_s))
             similar.sort(key=_preference)
             del similar[TESTS_PER_COMBINATION_MAX:]
@@ -139,10 +213,10 @@ class Plan:
 
         A run that has time for only a few rounds then still covers many combinations.
         """
-        chosen = [_choose(ways) for ways in self._trials.values()]
+        chosen = [_choose(ways)[: 1 if _MINOR in key else None] for key, ways in self._trials.items()]
         return [
             [trials[number] for trials in chosen if number < len(trials) and self._can_happen(trials[number])]
-            for number in range(TESTS_PER_COMBINATION_MAX)
+            for number in range(max([TESTS_PER_COMBINATION_MAX, *map(len, chosen)]))
         ]
 
     def _can_happen(self, trial: Trial) -> bool:
@@ -159,9 +233,16 @@ def _preference(trial: Trial) -> tuple[bool, int]:
 
 
 def _choose(ways: Mapping[tuple[str, ...], list[Trial]]) -> list[Trial]:
-    """Order trials so that every call path gets one trial before any path gets a second.
+    """Choose among the trials of one combination, which `ways` holds by variant.
 
-    `ways` holds the trials by call path. Paths matter because one function can send requests for many callers.
+    One function can send requests for many callers, so each caller gets a trial. Then every variant gets one before
+    any gets a second.
     """
     ranked = [(rank, trial) for similar in ways.values() for rank, trial in enumerate(similar)]
-    return [trial for _, trial in sorted(ranked, key=lambda one: (one[0], _preference(one[1])))]
+    trials = [trial for _, trial in sorted(ranked, key=lambda one: (one[0], _preference(one[1])))]
+    by_caller: dict[str, Trial] = {}
+    for trial in trials:
+        if len(trial.path) > 1 and len(by_caller) < CALLERS_PER_COMBINATION_MAX:
+            by_caller.setdefault(place_of(trial.path[1]), trial)
+    others = [trial for trial in trials if trial not in by_caller.values()]
+    return [*by_caller.values(), *others[: max(0, TESTS_PER_COMBINATION_MAX - len(by_caller))]]

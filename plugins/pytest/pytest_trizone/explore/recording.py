@@ -16,8 +16,10 @@ import pytest
 
 from ..errors import TrizoneError
 from ..lifecycle import Lifecycle
+from ..races.race import CALL_S_MAX
 from ..request_log import Request, requests_in
-from .planning import Injection
+from .planning import EXPERIMENTS, KINDS, REPEAT, Injection
+from .repeating import Repeater
 from .runs import DELIVERY, Failure, Run
 
 # A test can end while a stream function is still running.
@@ -31,18 +33,23 @@ _CLUSTER_FAILED: Final = "runs in which the cluster itself failed"
 class Recording:
     """One run of one test."""
 
-    def __init__(self, lifecycle: Lifecycle, injection: Injection | None) -> None:
+    def __init__(self, lifecycle: Lifecycle, injection: Injection | None, call_limit_s: float = CALL_S_MAX) -> None:
+        """`call_limit_s` limits each run of a call that is repeated."""
         self._lifecycle = lifecycle
         self._injection = injection
         self._cursor: object = None
         self._fault: int | None = None
+        self._repeater: Repeater | None = None
+        if injection is not None and injection.kind in (REPEAT, *EXPERIMENTS):
+            self._repeater = Repeater(lifecycle, injection, call_limit_s)
         self.run = Run((), source_of=lifecycle.callers.source_of, obstacle="tests that do not use the cluster")
 
     def start(self) -> None:
         """Start recording, after the reset and before the function-scoped fixtures. Raises TrizoneError."""
         call = self._lifecycle.shared.call
         self._cursor, self._lifecycle.callers.origins = call("requests", last=0)["cursor"], {}
-        if self._injection is not None:
+        self._lifecycle.callers.before_request = self._repeater.before_request if self._repeater else None
+        if self._injection is not None and self._injection.kind in KINDS:
             self._fault = call("request_fault", **self._injection.rule)["fault"]
 
     def stop(self) -> None:
@@ -51,6 +58,7 @@ class Recording:
             return
         shared, callers = self._lifecycle.shared, self._lifecycle.callers
         origins, callers.origins = callers.origins or {}, None
+        callers.calls, callers.before_request = {}, None
         self.run = replace(self.run, origins=origins)
         try:
             obstacle = self._collect()
@@ -60,6 +68,11 @@ class Recording:
             obstacle = _CLUSTER_FAILED
         if shared.has_injected or (self._injection is None and self.run.injections):
             obstacle = "tests that inject faults by themselves"
+        if self._repeater is not None:
+            self.run, obstacle = (
+                replace(self.run, repeated=self._repeater.findings),
+                obstacle or self._repeater.obstacle,
+            )
         self.run, self._cursor = replace(self.run, obstacle=obstacle), None
 
     def _collect(self) -> str:
@@ -99,16 +112,17 @@ class Recording:
 
     def _failure_of(self, error: BaseException) -> Failure:
         text = "".join(format_exception_only(type(error), error))
-        is_crash = False
+        summary, is_crash = _summary(text.removeprefix("AssertionError: ")), False
         for frame, number in reversed(list(walk_tb(error.__traceback__))):
             if lines := self._lifecycle.callers.lines([(frame, number)]):
                 is_deliberate = getline(frame.f_code.co_filename, number).lstrip().startswith("raise ")
                 is_built_in = type(error).__module__ == "builtins" and isinstance(error, Exception)
                 is_crash = is_built_in and not is_deliberate and not self._lifecycle.callers.is_test(lines[0])
+                if is_built_in and not is_deliberate and not isinstance(error, AssertionError):
+                    # A message such as "'NoneType' object is not subscriptable" means little without its line.
+                    summary += f" in `{_summary(getline(frame.f_code.co_filename, number))}`"
                 break
-        return Failure(
-            _summary(text.removeprefix("AssertionError: ")), text, is_crash, repr(error.__cause__ or error.__context__)
-        )
+        return Failure(summary, text, is_crash, repr(error.__cause__ or error.__context__))
 
 
 def _summary(text: str) -> str:

@@ -3,28 +3,34 @@
 from __future__ import annotations
 
 import json
+import posixpath
 import re
-from collections.abc import Iterable
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Iterator
+from dataclasses import asdict, dataclass, field, replace
+from itertools import groupby
 from pathlib import Path
 from typing import Any, Final
 from xml.etree.ElementTree import Element, SubElement, tostring
 
 from ..errors import InvalidUsage
-from .findings import Finding, Verdict
-from .planning import KINDS
+from .findings import Finding, Problem, Verdict, labelled
+from .planning import KINDS, LIMIT_BEFORE_FILTER
 
 ACCEPTED_FILE: Final = "trizone-accepted.txt"
 _BAR_WIDTH: Final = 30
-# In the order of the report, which ends with what matters most. Each has a heading, and a noun for the summary.
+# The number of similar results that the text shows, except for findings
+SIMILAR_SHOWN_MAX: Final = 5
+_ACCEPTABLE: Final = (*KINDS, "race", "crash", LIMIT_BEFORE_FILTER)
+_SEVERITY: Final = {problem: rank for rank, problem in enumerate(Problem)}
+# The sections that follow the findings. Each has a heading, and a noun for the summary.
 _SECTIONS: Final = {
+    Verdict.ADVICE: ("Advice:", "advice on {}"),
+    Verdict.NOT_HANDLED: ("Not handled (the injected error reached the test):", "{} not handled"),
+    Verdict.FLAKY: ("Flaky tests, whose results vary between runs:", "{} flaky"),
     Verdict.ASSUMED: (
         "The tests themselves assume fresh reads, ordered batches or single pages:",
         "{} assumed by tests",
     ),
-    Verdict.FLAKY: ("Flaky tests, whose results vary between runs:", "{} flaky"),
-    Verdict.NOT_HANDLED: ("Not handled (the injected error reached the test):", "{} not handled"),
-    Verdict.ADVICE: ("Advice:", "advice on {}"),
     Verdict.ACCEPTED: ("Accepted findings:", "{} accepted"),
 }
 
@@ -40,7 +46,7 @@ def read_accepted(path: Path, *, may_be_missing: bool) -> frozenset[str]:
     names = set()
     for number, line in enumerate(text.splitlines(), start=1):
         if words := re.sub(r"(^|\s)#.*", "", line).split():
-            if len(words) < 3 or words[0] not in KINDS:
+            if len(words) < 3 or words[0] not in _ACCEPTABLE:
                 example = "lost-response UpdateItem src/app.py::top_up"
                 raise InvalidUsage(f"{path}:{number}: expected a line such as {example!r}, not {line.strip()!r}")
             names.add(" ".join(words))
@@ -66,27 +72,37 @@ class Report:
     seconds: float = 0.0
     # The number of things that were not explored, by a description that includes the reason.
     left_out: dict[str, int] = field(default_factory=dict)
+    # The path from the working directory to the project's root, to which the paths of results are relative.
+    root: str = "."
     _results: dict[tuple[object, ...], Finding] = field(default_factory=dict)
 
     def add(self, result: Finding) -> None:
-        if result.verdict is Verdict.FINDING and " ".join(result.name.split()) in self.accepted:
+        if result.verdict is Verdict.FINDING and not self.accepted.isdisjoint(_names(result)):
             result = replace(result, verdict=Verdict.ACCEPTED)
+        if result.verdict not in (Verdict.FINDING, Verdict.ACCEPTED):
+            result = replace(result, is_shared=False)
         is_about_test = result.verdict is Verdict.FLAKY and result.test
         self._results.setdefault((result.verdict, result.test if is_about_test else result.identity), result)
 
-    def has(self, identity: tuple[str, ...], *verdicts: Verdict) -> bool:
-        return any((verdict, identity) in self._results for verdict in verdicts)
+    def covers(self, result: Finding) -> bool:
+        """Whether there is a finding for the same fault and line, and for the same caller if `result` has one."""
+        known = (one for one in self._results.values() if one.verdict in (Verdict.FINDING, Verdict.ACCEPTED))
+        return any(one.identity[: len(result.identity)] == result.identity for one in known)
 
     def leave_out(self, what: str, count: int = 1) -> None:
         if count:
             self.left_out[what] = self.left_out.get(what, 0) + count
 
     def of(self, verdict: Verdict) -> list[Finding]:
-        results = [one for one in self._results.values() if one.verdict is verdict]
+        """Return the results with a verdict, worst first. A line gets advice only if nothing worse is known of it."""
+        results = sorted((one for one in self._results.values() if one.verdict is verdict), key=_order)
         if verdict is Verdict.ADVICE:
-            reported = {one.identity[1:] for one in (*self.of(Verdict.FINDING), *self.of(Verdict.ACCEPTED))}
-            results = [one for one in results if one.identity[1:] not in reported]
-        return sorted(results, key=lambda one: (re.sub(r"\d+$", lambda n: n[0].zfill(9), one.line), one.kind))
+            worst = {
+                one.identity[1:3]: one
+                for one in (*results[::-1], *self.of(Verdict.FINDING), *self.of(Verdict.ACCEPTED))
+            }
+            results = [one for one in results if worst[one.identity[1:3]] is one]
+        return results
 
     def progress(self, done: int, total: int) -> str:
         filled = _BAR_WIDTH * done // max(total, 1)
@@ -95,17 +111,53 @@ class Report:
 
     def lines(self) -> list[str]:
         lines = []
+        for first, *others in _groups(self.of(Verdict.FINDING), lambda one: (one.problem, one.identity[:3])):
+            lines += self._in_full(first)
+            for other in others:
+                lines += labelled({"caller": self._local(other.caller), "replay": other.replay, "accept": other.name})
+            lines.append("")
         for verdict, (heading, _) in _SECTIONS.items():
             if results := self.of(verdict):
-                lines += [heading, *(f"  {line}" for one in results for line in _brief(one)), ""]
-        for finding in self.of(Verdict.FINDING):
-            lines += [*_in_full(finding), ""]
+                lines += [heading, *(f"  {line}" for line in self._in_brief(results)), ""]
         lines += [f"left out: {what} ({count})" for what, count in self.left_out.items()]
-        found = {" ".join(one.name.split()) for one in self.of(Verdict.ACCEPTED)}
+        found = {name for one in self.of(Verdict.ACCEPTED) for name in _names(one)}
         lines += [f"accepted, but not found in this run: {name}" for name in sorted(self.accepted - found)]
-        return [_printable(line) for line in (*lines, self._summary())]
+        return [printable(line) for line in (*lines, self._summary())]
+
+    def _in_full(self, result: Finding) -> list[str]:
+        headline = f"{self._local(result.line)}: {result.description}" if result.line else result.description
+        if not result.replay:
+            return [headline, *labelled({"fix": result.fix})]
+        about = {
+            "request": "" if result.line else result.request.text,
+            "caller": self._local(result.caller),
+            "test": ": ".join(filter(None, (self._local(result.test), result.symptom or "passed without noticing"))),
+        }
+        closing = {"fix": result.fix, "replay": result.replay, "accept": result.name}
+        return [headline, *labelled(about), *result.evidence.lines(), *labelled(closing)]
+
+    def _in_brief(self, results: list[Finding]) -> Iterator[str]:
+        for similar in _groups(results, lambda one: (one.problem, one.kind)):
+            for result in similar[:SIMILAR_SHOWN_MAX]:
+                if result.verdict is Verdict.FLAKY:
+                    yield f"{self._local(result.test) or result.replay}: {result.symptom}"
+                    continue
+                yield self._in_full(result)[0]
+                if result.replay and result.verdict in (Verdict.ADVICE, Verdict.NOT_HANDLED):
+                    yield f"  replay: {result.replay}"
+            if len(similar) > SIMILAR_SHOWN_MAX:
+                yield f"and {len(similar) - SIMILAR_SHOWN_MAX} more like these, which the JSON report lists"
+            if similar[0].verdict is Verdict.ADVICE:
+                yield f"  fix: {similar[0].fix}"
+
+    def _local(self, place: str) -> str:
+        """Make the path at the start of a line or a test's name relative to the working directory, as in a replay."""
+        path, colon, rest = place.partition(":")
+        return posixpath.normpath(posixpath.join(self.root, path)) + colon + rest if colon else place
 
     def _summary(self) -> str:
+        if self.tests == 0:
+            return "nothing was explored, because no test both uses the cluster and passes without a fault"
         done = [_counted(self.requests, "request"), _counted(self.reruns, "rerun")]
         others = [noun.format(count) for verdict, (_, noun) in _SECTIONS.items() if (count := len(self.of(verdict)))]
         tests = [] if self.tests is None else [_counted(self.tests, "test")]
@@ -133,32 +185,27 @@ class Report:
         summary = SubElement(suite, "testcase", classname="trizone", name="exploration")
         SubElement(summary, "system-out").text = "\n".join(self.lines())
         for result in (one for verdict in Verdict for one in self.of(verdict)):
-            name = _printable(f"{result.kind} {result.request.operation} {result.line or result.request.shape}")
+            name = printable(f"{result.kind} {result.request.operation} {result.line or result.request.shape}")
             case = SubElement(suite, "testcase", classname=f"trizone.{result.verdict.value}", name=name)
             tag = "failure" if result.verdict is Verdict.FINDING else "skipped"
-            detail = SubElement(case, tag, message=_printable(result.description))
-            detail.text = "\n".join(map(_printable, _in_full(result)))
+            detail = SubElement(case, tag, message=printable(result.description))
+            detail.text = "\n".join(map(printable, self._in_full(result)))
         failures = len(self.of(Verdict.FINDING))
         suite.attrib |= {"tests": str(len(suite)), "failures": str(failures), "skipped": str(len(suite) - failures - 1)}
         return bytes(tostring(root, encoding="utf-8", xml_declaration=True))
 
 
-def _brief(result: Finding) -> Iterable[str]:
-    if result.verdict is Verdict.FLAKY:
-        return [f"{result.test or result.replay}: {result.symptom}"]
-    return [result.headline, f"  fix: {result.fix}"] if result.verdict is Verdict.ADVICE else [result.headline]
+def _names(result: Finding) -> list[str]:
+    return [" ".join(name.split()) for name in result.names]
 
 
-def _in_full(result: Finding) -> list[str]:
-    details = {
-        "request": "" if result.line else result.request.text,
-        "test": ": ".join(filter(None, (result.test, result.symptom or "passed without noticing"))),
-        "fix": result.fix,
-        "replay": result.replay,
-        "accept": result.name,
-    }
-    shown = details if result.replay else {"fix": result.fix}
-    return [result.headline, *(f"    {label + ':':8} {text}" for label, text in shown.items() if text)]
+def _order(result: Finding) -> tuple[object, ...]:
+    line = re.sub(r"\d+$", lambda number: number[0].zfill(9), result.line)
+    return _SEVERITY[result.problem], result.kind, line, result.request.operation, not result.caller, result.caller
+
+
+def _groups(results: list[Finding], key: Callable[[Finding], object]) -> Iterator[list[Finding]]:
+    return (list(group) for _, group in groupby(results, key))
 
 
 def _as_json(result: Finding) -> dict[str, Any]:
@@ -171,7 +218,9 @@ def _as_json(result: Finding) -> dict[str, Any]:
         "line": result.line,
         "operation": request.operation,
         "tables": list(request.tables),
+        "callers": list(result.path[1:]),
         **words,
+        **asdict(result.evidence),
     }
 
 
@@ -179,6 +228,6 @@ def _counted(count: int, noun: str) -> str:
     return f"{count} {noun}{'' if count == 1 else 's'}"
 
 
-def _printable(text: str) -> str:
+def printable(text: str) -> str:
     """Escape control characters in test names and error messages. Terminals interpret them, and XML forbids them."""
     return "".join(one if one.isprintable() else repr(one)[1:-1] for one in text)

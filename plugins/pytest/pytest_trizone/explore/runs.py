@@ -10,9 +10,12 @@ from typing import Final, Literal
 
 from ..callers import Origin
 from ..request_log import Json, Request
+from .findings import Finding
 
 DELIVERY: Final = "InvokeFunction"
+TRANSACTIONS: Final = ("TransactWriteItems", "ExecuteTransaction")
 _PAGE_TOKEN: Final = re.compile(r"^(?!\s*(#|//)).*(LastEvaluatedKey|last_evaluated_key|NextToken)", re.MULTILINE)
+_CANCELLATION: Final = r"TransactionCancel|TransactWriteError"
 _LOOP: Final = re.compile(r"\bwhile\b")
 _PAGINATOR: Final = re.compile(r"\b(get_paginator|paginateQuery|paginateScan)\(")
 
@@ -45,6 +48,10 @@ class Run:
     source_of: Callable[[str], str] = lambda _: ""
     # Why this run cannot be evaluated. Empty if it can.
     obstacle: str = ""
+    # False if the test's calls must not be repeated.
+    allows_repeats: bool = True
+    # The results of repeating one of the test's calls.
+    repeated: Sequence[Finding] = ()
 
     def origin(self, request: Request) -> Origin:
         return self.origins.get(request.invocation_id) or Origin.of_caller(request.caller)
@@ -53,12 +60,24 @@ class Run:
         source = self.origin(request).source
         return source == "application" or (source == "helper" and self.includes_helpers)
 
+    def sources(self, request: Request) -> list[str]:
+        """Return the text of each of the project's functions on the request's stack, innermost first."""
+        return [self.source_of(line) for line in self.origin(request).lines]
+
+    def mentions(self, request: Request, pattern: str) -> bool:
+        return any(re.search(pattern, text) for text in self.sources(request))
+
+    def may_mistake_conflict(self, request: Request) -> bool:
+        """Whether the code that sent `request` may take every cancelled transaction for a failed condition."""
+        is_general = self.mentions(request, _CANCELLATION) and not self.mentions(request, "TransactionConflict")
+        return is_general or not any(self.sources(request))
+
     def paging(self, request: Request) -> Paging:
         """Guess how the code that sent `request` handles further pages, by searching the source of that code.
 
         The request log cannot show this.
         """
-        texts = [self.source_of(line) for line in self.origin(request).lines]
+        texts = self.sources(request)
         if self.origin(request).is_paginated or any(map(_PAGINATOR.search, texts[:1])):
             return "delegates"
         aware = [text for text in texts if _PAGE_TOKEN.search(text)]

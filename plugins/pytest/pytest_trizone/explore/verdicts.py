@@ -9,7 +9,7 @@ from typing import Final
 from ..request_log import Request
 from .findings import Finding, Problem, Verdict
 from .planning import STALE
-from .runs import Run, identities
+from .runs import Failure, Run, identities
 
 _FAILED_CONDITIONS: Final = frozenset(
     ("ConditionalCheckFailedException", "DuplicateItemException", "ConditionalCheckFailed", "DuplicateItem")
@@ -20,6 +20,7 @@ _SIGNS: Final = {
     "conflict": re.compile(r"Transaction(Conflict|Cancel| cancel| is ongoing)"),
     "unprocessed": re.compile(r"unprocessed", re.IGNORECASE),
 }
+_SERVER_ERROR: Final = re.compile(r"\b50[0-4]\b|INTERNAL_SERVER_ERROR|SERVICE_UNAVAILABLE")
 
 
 def judge(run: Run, *, call_wrote: bool = False) -> Finding | None:
@@ -36,8 +37,10 @@ def judge(run: Run, *, call_wrote: bool = False) -> Finding | None:
     hit = run.requests[at]
     # Wrapping a server error in another error is fine, but turning a conflict into, say, "sold out" is a bug.
     text = failure.detail + (failure.cause if hit.fault == "lost-response" else "")
-    is_passed_on = hit.fault in _SIGNS and _SIGNS[hit.fault].search(text) and not failure.is_crash
+    is_passed_on = hit.fault in _SIGNS and bool(_SIGNS[hit.fault].search(text)) and not failure.is_crash
     # An application that raises an error for unprocessed entries has not lost them silently.
+    if hit.fault == "conflict" and not _is_mistaken(run, hit, failure):
+        is_passed_on = True
     if is_passed_on and (logged is None or hit.fault == "unprocessed"):
         return Finding(Problem.FAILED, hit.fault, hit, Verdict.NOT_HANDLED, failure.summary)
     if logged is not None:
@@ -48,6 +51,12 @@ def judge(run: Run, *, call_wrote: bool = False) -> Finding | None:
         is_harmless = _is_last_page(hit, _start_keys(run)) and run.paging(hit) == "passes on"
     verdict = Verdict.ASSUMED if is_harmless else Verdict.FINDING
     return Finding(Problem.FAILED, hit.fault, hit, verdict, failure.summary)
+
+
+def _is_mistaken(run: Run, conflict: Request, failure: Failure) -> bool:
+    """Whether code seems to take every cancelled transaction for a failed condition. It must not end in an error."""
+    is_error = failure.is_crash or _SERVER_ERROR.search(failure.summary)
+    return run.may_mistake_conflict(conflict) and not (is_error and any(run.sources(conflict)))
 
 
 def logged_findings(run: Run) -> Iterator[Finding]:
@@ -93,15 +102,16 @@ def _problem_of_retry(run: Run, at: int) -> Problem | None:
                 return Problem.APPLIED_TWICE
             if _FAILED_CONDITIONS.isdisjoint((retry.outcome, *retry.reasons)):
                 return None
-            # An application that reads the item may recognize its own write. Only the test's result shows if it does.
-            is_inspected = retry.returns_stored or any(_reads(one, retry) for one in run.rest_of_call(later))
-            return None if is_inspected and run.failure is None else Problem.FAILED_OWN_CONDITION
+            if lost.increments and any(_increments_again(one, lost) for one in run.rest_of_call(later)):
+                return Problem.APPLIED_TWICE
+            # The application may recognize its own write, or ignore the condition on purpose. Only the test can tell.
+            return None if run.failure is None else Problem.FAILED_OWN_CONDITION
     return None
 
 
-def _reads(request: Request, write: Request) -> bool:
-    is_about_item = not request.keys or not identities(request.keys).isdisjoint(identities(write.keys))
-    return not request.is_write and is_about_item and not set(request.tables).isdisjoint(write.tables)
+def _increments_again(request: Request, write: Request) -> bool:
+    is_same_item = not identities(request.keys).isdisjoint(identities(write.keys))
+    return request.increments and request.outcome == "ok" and is_same_item
 
 
 def _repeated_write(run: Run, at: int) -> Request | None:

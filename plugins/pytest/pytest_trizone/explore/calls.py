@@ -1,0 +1,62 @@
+"""Makes a running call into the application repeatable, by taking its function and arguments from its stack frame."""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import dataclasses
+import inspect
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from types import CellType, FrameType, FunctionType, MethodType
+from typing import Any, Final
+
+# Another process would have locks of its own.
+_LOCKS: Final[dict[type, Callable[[], object]]] = {
+    type(create()): create for create in (threading.Lock, threading.RLock, asyncio.Lock)
+}
+# The finalizer of a copy could close a client that it shares with the original.
+_IMMORTAL: Final[list[object]] = []
+
+IsOwn = Callable[[type], bool]
+
+
+def copy_of_call(frame: FrameType, is_own: IsOwn) -> Callable[[], object]:
+    """Return a function that makes the call of `frame` again, with copies of the current values of its parameters.
+
+    `is_own` says whether the project defines a class. Instances of other classes, such as clients and mocks, are
+    shared between the calls. Raises KeyError if the function has deleted a parameter.
+    """
+    code, (names, more, named, values) = frame.f_code, inspect.getargvalues(frame)
+    cells = tuple(CellType(values[name]) if name in values else CellType() for name in code.co_freevars)
+    positional = [*(values[name] for name in names[: code.co_argcount]), *(values[more] if more else ())]
+    keywords = {name: values[name] for name in names[code.co_argcount :]} | (values[named] if named else {})
+    positional, keywords = _copy([positional, keywords], is_own, {})
+    return partial(FunctionType(code, frame.f_globals, closure=cells), *positional, **keywords)
+
+
+def _copy(value: Any, is_own: IsOwn, copies: dict[int, Any]) -> Any:
+    if id(value) in copies:
+        return copies[id(value)]
+    kind, copy_member = type(value), partial(_copy, is_own=is_own, copies=copies)
+    if kind in _LOCKS:
+        return copies.setdefault(id(value), _LOCKS[kind]())
+    if kind is tuple:
+        return tuple(map(copy_member, value))
+    if kind is MethodType:
+        return MethodType(value.__func__, copy_member(value.__self__))
+    clone = value
+    if is_own(kind) or dataclasses.is_dataclass(kind) or issubclass(kind, dict | list | set):
+        with suppress(Exception):
+            clone = copies[id(value)] = copy.copy(value)
+    if clone is value:
+        return value
+    if hasattr(kind, "__del__"):
+        _IMMORTAL.append(clone)
+    if kind is list:
+        clone[:] = map(copy_member, value)
+    for members in (clone if kind is dict else {}, getattr(clone, "__dict__", {})):
+        members.update({name: copy_member(member) for name, member in members.items()})
+    return clone

@@ -1,0 +1,122 @@
+"""`trizone_cluster.race`, as a hand-written test uses it."""
+
+import asyncio
+import threading
+from contextlib import closing
+from functools import partial
+
+import pytest
+from boto3.dynamodb.conditions import Attr
+from plugin_helpers import ORDERS, as_a_test, options
+from pytest_trizone import TrizoneError
+from pytest_trizone.shared import SharedCluster
+
+pytestmark = [pytest.mark.cluster, pytest.mark.rotating("plugins/pytest", "local/control", "services/interception")]
+
+KEY = {"id": "a"}
+
+
+@pytest.fixture(scope="module")
+def shared():
+    with closing(SharedCluster(options())) as one:
+        yield one
+
+
+@pytest.fixture
+def cluster(shared):
+    with as_a_test(shared) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def table(cluster):
+    table = cluster.resource.create_table(**ORDERS)
+    table.put_item(Item=KEY | {"n": 10})
+    return table
+
+
+def count(table):
+    return table.get_item(Key=KEY, ConsistentRead=True)["Item"]["n"]
+
+
+def add(table, amount, *, is_guarded=False):
+    old = table.get_item(Key=KEY)["Item"]["n"]
+    guard = {"ConditionExpression": Attr("n").eq(old)} if is_guarded else {}
+    table.put_item(Item=KEY | {"n": old + amount}, **guard)
+
+
+def test_a_lost_update_is_shown_side_by_side_and_the_items_are_restored(cluster, table):
+    with pytest.raises(AssertionError) as failure:
+        cluster.race(lambda: add(table, 1), lambda: add(table, 5))
+    assert str(failure.value).splitlines() == [
+        "this order of requests has a result that no serial order has:",
+        "first             | second",
+        'GetItem {id: "a"} |',
+        '                  | GetItem {id: "a"}',
+        'PutItem {id: "a"} |',
+        "(returned None)   |",
+        '                  | PutItem {id: "a"}',
+        "                  | (returned None)",
+        'this order:         first returned None, second returned None; orders {id: "a", n: 15}',
+        'first, then second: first returned None, second returned None; orders {id: "a", n: 16}',
+        'second, then first: first returned None, second returned None; orders {id: "a", n: 16}',
+    ]
+    assert count(table) == 10
+
+
+def test_a_check_sees_every_order_and_a_loser_may_raise(cluster, table):
+    functions, seen = [partial(add, table, amount, is_guarded=True) for amount in (1, 5)], []
+    cluster.race(*functions)
+    cluster.race(*functions, check=lambda *results: seen.append((count(table), *map(bool, results))))
+    assert sorted(seen) == [(11, False, True)] * 2 + [(15, True, False)] * 2 + [(16, False, False)] * 2
+    with pytest.raises(AssertionError, match="the check failed after this order of requests: it returned False"):
+        cluster.race(*functions, check=lambda *_: count(table) == 16)
+
+
+def test_async_functions_race_with_or_without_a_running_loop(cluster, table):
+    async def in_a_thread(amount):
+        await asyncio.to_thread(add, table, amount)
+
+    async def blocking_the_loop(amount):
+        add(table, amount)
+
+    for function in (in_a_thread, blocking_the_loop):
+        functions = partial(function, 1), partial(function, 5)
+        with pytest.raises(AssertionError, match="no serial order"):
+            cluster.race(*functions)
+        with pytest.raises(AssertionError, match="no serial order"):
+            asyncio.run(cluster.async_race(*functions))
+
+
+def test_a_transaction_with_a_fixed_token_takes_effect_in_every_order(cluster, table):
+    change = {"TableName": "orders", "Key": KEY, "UpdateExpression": "ADD n :n", "ExpressionAttributeValues": {":n": 1}}
+    send = partial(table.meta.client.transact_write_items, TransactItems=[{"Update": change}], ClientRequestToken="t")
+    seen = []
+    cluster.race(send, send, check=lambda *_: seen.append(count(table)))
+    assert seen == [11, 11]
+
+
+def test_functions_that_share_a_lock_do_not_race(cluster, table):
+    lock = threading.Lock()
+
+    def put(amount):
+        with lock:
+            table.put_item(Item=KEY | {"n": amount})
+
+    seen = set()
+    cluster.race(partial(put, 1), partial(put, 5), check=lambda *_: seen.add(count(table)))
+    assert seen == {1, 5}
+
+
+def test_a_race_that_could_show_nothing_is_refused(cluster, table):
+    fine = partial(add, table, 1)
+    wrong = {
+        "needs two functions": (fine, None),
+        "second function sent no DynamoDB request": (fine, lambda: None),
+        "first function fails even without a race: TypeError": (partial(add, table, "1"), fine),
+        "924 orders, but at most 500": [lambda: [count(table) for _ in range(6)]] * 2,
+    }
+    for message, functions in wrong.items():
+        with pytest.raises(TrizoneError, match=message):
+            cluster.race(*functions)
+    assert count(table) == 10
