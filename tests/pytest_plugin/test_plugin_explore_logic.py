@@ -548,6 +548,7 @@ def retried(send):
 def store(name):
     retried(lambda: note(name))
 @decorated
+@decorated
 def handler(name):
     store(name)
 """
@@ -599,7 +600,7 @@ def test_lambdas_and_decorators_do_not_hide_the_functions(application):
 
     scenario()
     origin = application.origins["a"]
-    assert (origin.path[:2], origin.call) == (("app.py:21 in store", "app.py:24 in handler"), Call("handler", 1))
+    assert (origin.path[:2], origin.call) == (("app.py:21 in store", "app.py:25 in handler"), Call("handler", 1))
 
 
 def test_two_calls_in_one_line_are_told_apart(application):

@@ -224,6 +224,11 @@ def test_the_middle_of_a_long_table_is_left_out():
     assert (len(rows), rows[0], rows[ROWS_MAX // 2], rows[-1]) == (17, "PutItem 0", "... 85 more rows", "(died)")
 
 
+def test_a_long_key_is_shown_by_its_end():
+    steps = [(0, Request(text=f'GetItem {{id: "{"x" * 60}/versions/12"}} -> ok'))]
+    assert Trace(steps, [], State({}, {})).side_by_side(["call"]) == ['GetItem {id: ".../versions/12"}']
+
+
 # --- Copying a call
 
 

@@ -16,12 +16,13 @@ from functools import lru_cache
 from itertools import dropwhile, takewhile
 from pathlib import Path
 from traceback import walk_stack
-from types import FrameType
+from types import CodeType, FrameType
 from typing import Any, Final, Literal, NamedTuple
 from urllib.parse import quote
 
 CALLER_HEADER: Final = "x-trizone-caller"
 INVOCATION_ID: Final = "amz-sdk-invocation-id"
+WRAPPERS_MAX: Final = 10
 # Recognized by name, because a Lambda project may contain its own copy of these packages.
 _SDK: Final = frozenset(("boto3", "botocore", "aioboto3", "aiobotocore", __package__))
 _RUNNERS: Final = frozenset(("_pytest", "pluggy"))
@@ -125,14 +126,19 @@ def _with_main_task(frames: Sequence[FrameType]) -> Iterator[FrameType]:
         yield frame
 
 
-def _is_wrapper(frame: FrameType) -> bool:
-    return bool(frame.f_code.co_flags & inspect.CO_NESTED and frame.f_code.co_flags & inspect.CO_VARARGS)
+def _is_wrapper(code: CodeType) -> bool:
+    return bool(code.co_flags & inspect.CO_NESTED and code.co_flags & inspect.CO_VARARGS)
 
 
 def _function_name(frame: FrameType) -> str:
-    """Return the name of a frame's function, or of the function that it wraps."""
-    enclosed = map(frame.f_locals.get, frame.f_code.co_freevars if _is_wrapper(frame) else ())
-    return next((one.__name__ for one in enclosed if inspect.isfunction(one)), frame.f_code.co_name).strip("<>")
+    """Return the name of a frame's function, or of the innermost function that it wraps."""
+    code, enclosed = frame.f_code, [frame.f_locals.get(name) for name in frame.f_code.co_freevars]
+    # A cell can be empty.
+    with suppress(ValueError):
+        for _ in range(WRAPPERS_MAX):
+            if _is_wrapper(code) and (inner := next(filter(inspect.isfunction, enclosed), None)):
+                code, enclosed = inner.__code__, [cell.cell_contents for cell in inner.__closure__ or ()]
+    return code.co_name.strip("<>")
 
 
 def _named(frames: Sequence[FrameType]) -> list[FrameType]:
@@ -145,7 +151,7 @@ def _named(frames: Sequence[FrameType]) -> list[FrameType]:
             if outer is not None:
                 del remaining[:outer]
                 continue
-        if not kept or not (_is_wrapper(frame) or code is kept[-1].f_code):
+        if not kept or not (_is_wrapper(code) or code is kept[-1].f_code):
             kept.append(frame)
     return kept
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
@@ -14,6 +15,8 @@ from .stepping import Stopped
 COLUMN_CHARACTERS_MAX: Final = 56
 # The middle of a longer table of requests is left out.
 ROWS_MAX: Final = 16
+# Keys often differ only at their end.
+_LONG_VALUE: Final = re.compile(r'(?<=: )"[^"]{4,}([^"]{12})"')
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +56,7 @@ class Trace:
         for call, outcome in enumerate(self.outcomes):
             end = max((at + 1 for at, cell in enumerate(cells) if cell[0] == call), default=len(cells))
             cells.insert(end, (call, "(died)" if isinstance(outcome.value, Stopped) else f"({outcome})"))
-        cells = [(call, shortened(text, COLUMN_CHARACTERS_MAX)) for call, text in cells]
+        cells = [(call, _fitted(text)) for call, text in cells]
         width = max(len(text) for call, text in [(0, headings[0]), *cells] if call == 0)
         rows = [f"{'':{width}} | {text}" if call else f"{text:{width}} |" for call, text in cells]
         if len(rows) > ROWS_MAX + 1:
@@ -61,3 +64,9 @@ class Trace:
         if len(headings) == 1:
             return [row.removesuffix("|").rstrip() for row in rows]
         return [f"{headings[0]:{width}} | {headings[1]}", *rows]
+
+
+def _fitted(text: str) -> str:
+    if len(text) > COLUMN_CHARACTERS_MAX:
+        text = _LONG_VALUE.sub(r'"...\1"', text)
+    return shortened(text, COLUMN_CHARACTERS_MAX)
