@@ -11,7 +11,7 @@ from types import SimpleNamespace
 from xml.etree import ElementTree
 
 import pytest
-from pytest_trizone.callers import Call, Callers, Origin, function_source, is_test_path
+from pytest_trizone.callers import Call, Callers, Origin, function_source, is_test_path, suspended_frames
 from pytest_trizone.errors import InvalidUsage
 from pytest_trizone.explore.advice import results_without_faults
 from pytest_trizone.explore.findings import Finding, Problem, Verdict
@@ -592,6 +592,11 @@ def test_a_call_is_recognized_when_the_test_starts_the_event_loop(application, f
 
     scenario()
     assert {origin.call for origin in application.origins.values()} == {Call(function, 1)}
+
+
+def test_a_running_coroutine_is_not_asked_what_it_awaits():
+    running = SimpleNamespace(cr_frame="frame", cr_running=True)
+    assert suspended_frames(SimpleNamespace(get_coro=lambda: running)) == ["frame"]
 
 
 def test_lambdas_and_decorators_do_not_hide_the_functions(application):

@@ -114,7 +114,8 @@ def suspended_frames(task: Any) -> list[FrameType]:
     """The frames of an asyncio task that is waiting, innermost first."""
     frames, awaited = list[FrameType](), task.get_coro()
     while frame := getattr(awaited, "cr_frame", None):
-        frames, awaited = [frame, *frames], awaited.cr_await
+        # Reading cr_await of a running coroutine can crash the interpreter, as it does in Python 3.12.1.
+        frames, awaited = [frame, *frames], None if awaited.cr_running else awaited.cr_await
     return frames
 
 
