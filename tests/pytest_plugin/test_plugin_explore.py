@@ -107,11 +107,17 @@ def test_repeated_calls_show_races_and_crashes_and_leave_correct_code_alone(tmp_
     assert {name: one["verdict"] for name, one in found.items()} == {
         "race PutItem bank.py::deposit": "finding",
         "race PutItem bank.py::add_contact": "finding",
+        "race PutItem bank.py::issue_pin": "finding",
         "crash UpdateItem bank.py::_add from bank.py::order_card": "accepted",
         "crash UpdateItem bank.py::_add from bank.py::order_checkbook": "finding",
         "lost-response UpdateItem bank.py::_add from bank.py::order_card": "finding",
         "lost-response UpdateItem bank.py::_add from bank.py::order_checkbook": "finding",
     }
+    left_out = json.loads((project / "found.json").read_text())["left_out"]
+    assert [what for what in left_out if "()" in what] == [
+        "calls of rename(), because a call did not end within its time limit"
+    ]
+    assert "flaky" not in {one["verdict"] for one in results}
     race = found["race PutItem bank.py::deposit"]
     assert [race["item"], race["expected_item"]] == [f'accounts {{id: "ada", balance: {n}}}' for n in (130, 160)]
     replayed = run(project, race["replay"])

@@ -42,6 +42,10 @@ def write(*names, **more):
     return Request(tables=("t",), is_write=True, keys=keys(*names or "a"), **usual | more)
 
 
+def guarded(**more):
+    return write(expressions={"condition": "v = :v"}, **more)
+
+
 def read(*names, **more):
     usual = {"operation": "GetItem", "faults": ("stale-read",), "shape": "get", "caller": "app.py:20 in load"}
     return Request(tables=("t",), keys=keys(*names), **usual | more)
@@ -61,6 +65,10 @@ def calls(*steps, **more):
     return Run(requests, origins=origins, **more)
 
 
+def source(text, **more):
+    return {"source_of": lambda _: text, **more}
+
+
 def planned(*runs):
     plan = Plan()
     for number, run in enumerate(runs):
@@ -69,6 +77,8 @@ def planned(*runs):
 
 
 # --- Planning
+
+TRANSACTION = write(operation="TransactWriteItems", faults=("conflict",))
 
 
 @pytest.mark.parametrize(
@@ -104,7 +114,7 @@ def test_a_write_can_conflict_only_if_some_test_uses_its_table_in_a_transaction(
 
 
 def test_a_combination_gets_three_tests_and_prefers_different_callers():
-    run = calls([write()])
+    run = calls([guarded()])
     other = replace(run, origins={"#0": Origin("application", (LINE, "orders.py:4 in cancel"))})
     rounds = planned(run, run, run, run, other)
     assert [trials[0].split()[0] for trials in rounds] == ["test0", "test4", "test1"]
@@ -112,7 +122,7 @@ def test_a_combination_gets_three_tests_and_prefers_different_callers():
 
 def through(*callers, requests=None, **more):
     """A run whose requests belong to one call, and come from LINE through each of `callers` in turn."""
-    run = calls(requests or [write() for _ in callers], **more)
+    run = calls(requests or [guarded() for _ in callers], **more)
     paths = [(LINE, f"orders.py:4 in {caller}") for caller in callers]
     origins = [Origin("application", path, ("0",), path=path, call=Call("handle", 1)) for path in paths]
     return replace(run, origins=dict(zip(run.origins, origins, strict=True)), allows_repeats=requests is not None)
@@ -122,9 +132,17 @@ def test_each_caller_of_a_shared_helper_gets_a_test():
     assert [trials[0].split()[0] for trials in planned(*map(through, "aaabcde"))] == [f"test{n}" for n in "03456"]
 
 
-@pytest.mark.parametrize(("text", "count"), [("except TransactionCanceledException:", 3), ("put()", 1)])
-def test_a_conflict_that_cannot_be_mistaken_gets_one_test(text, count):
-    run = calls([write(operation="TransactWriteItems", faults=("conflict",))], **source(text))
+@pytest.mark.parametrize(
+    ("run", "count"),
+    [
+        (calls([TRANSACTION], **source("except TransactionCanceledException:")), 3),
+        (calls([TRANSACTION], **source("put()")), 1),
+        (calls([write()]), 1),
+        (calls([write(faults=())], [read("a")]), 1),
+        (calls([write(faults=())], [read("a"), write(faults=())]), 3),
+    ],
+)
+def test_a_fault_that_rarely_leads_to_a_finding_gets_one_test(run, count):
     assert sum(map(len, planned(run, run, run))) == count
 
 
@@ -181,14 +199,18 @@ def raising(text, **more):
     return {"failure": Failure(text, text, **more)}
 
 
-def source(text, **more):
-    return {"source_of": lambda _: text, **more}
-
-
 VERDICTS = {
     "an idempotent retry": (calls([LOST, write(invocation_id="i", changed=False)]), None),
     "applied twice": (calls([LOST, write(invocation_id="i", changed=True)]), (FINDING, Problem.APPLIED_TWICE)),
     "own condition": (calls([LOST, REFUSED_RETRY], failure=FAILED), (FINDING, Problem.FAILED_OWN_CONDITION)),
+    "a condition that the test has supplied": (
+        Run([LOST, REFUSED_RETRY], **source("client.put_item(**request)", **raising(CONDITION))),
+        (NOT_HANDLED, Problem.FAILED),
+    ),
+    "own condition, raised as it is": (
+        Run([LOST, REFUSED_RETRY], **source("put_item(ConditionExpression=is_new)", **raising(CONDITION))),
+        (FINDING, Problem.FAILED_OWN_CONDITION),
+    ),
     "own condition, ignored on purpose": (calls([LOST, REFUSED_RETRY]), None),
     "own condition, then added again": (
         calls([replace(LOST, increments=True), REFUSED_RETRY, read("a"), INCREMENT]),
@@ -324,7 +346,7 @@ def explored(script, first=None, has_time=lambda: True, accepted=()):
     report = Report(frozenset(accepted), tests=0)
     suite = Suite(report, script)
     for test in ("test0", "test1"):
-        suite.record(test, first or calls([write()]), 0.1)
+        suite.record(test, first or calls([guarded()]), 0.1)
     suite.explore(has_time, lambda _: None)
     return report
 
@@ -337,6 +359,11 @@ def test_a_finding_recurs_and_is_reported_once():
     (finding,) = explored(script).of(FINDING)
     assert script.injections == ["lost-response", None, "lost-response"]
     assert finding.replay == "pytest test0 lost-response:PutItem:1"
+
+
+def test_a_finding_that_the_log_proves_needs_no_further_run():
+    report = explored(Script(calls([LOST, write(invocation_id="i", changed=True)])))
+    assert (len(report.of(FINDING)), report.reruns) == (1, 1)
 
 
 @pytest.mark.parametrize(
@@ -416,7 +443,7 @@ def test_the_summary_says_what_the_budget_has_left_out():
 
 
 def test_helpers_are_explored_only_if_the_suite_has_no_other_application():
-    helper = replace(calls([write(caller=TEST_LINE)]), origins={"#0": Origin("helper", (TEST_LINE,))})
+    helper = replace(calls([guarded(caller=TEST_LINE)]), origins={"#0": Origin("helper", (TEST_LINE,))})
     assert explored(Script(), helper).reruns == 2
     assert explored(Script(), replace(helper, requests=[*helper.requests, read("z")])).reruns == 0
 

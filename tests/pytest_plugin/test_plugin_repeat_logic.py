@@ -2,17 +2,19 @@
 
 import sys
 import threading
+import traceback
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 import pytest
 from boto3.dynamodb.types import TypeSerializer
-from pytest_trizone.explore.calls import copy_of_call
+from pytest_trizone.explore.calls import arguments_at_entry, copy_of_call
 from pytest_trizone.explore.findings import Problem, Verdict
 from pytest_trizone.explore.repeat_verdicts import References, judge_crash, judge_failed_write, judge_race
 from pytest_trizone.races.outcomes import Outcome
 from pytest_trizone.races.states import ItemId, State, key_text
-from pytest_trizone.races.stepping import CURRENT, SteppedCall, Stopped, complete
+from pytest_trizone.races.stepping import CURRENT, STOPS_MAX, SteppedCall, Stopped, carrying_call, complete
 from pytest_trizone.races.traces import ROWS_MAX, Trace
 from pytest_trizone.request_log import Request
 
@@ -29,11 +31,19 @@ class Store:
         self.steps, self.calls, self.results = [], [], {}
         self.sender, self.fault = 0, ""
 
-    def put(self, name, outcome="ok", **attributes):
+    def put(self, name, outcome="ok", increments=False, **attributes):
         fault, self.fault = self.fault, ""
         outcome, key = "Refused" if fault else outcome, {"table": "t", "key": {"id": {"S": name}}}
         line = f"app.py:{sys._getframe(1).f_lineno} in save"
-        request = Request(operation="PutItem", tables=("t",), is_write=True, keys=[key], shape=line, caller=line)
+        request = Request(
+            operation="PutItem",
+            tables=("t",),
+            is_write=True,
+            keys=[key],
+            shape=line,
+            caller=line,
+            increments=increments,
+        )
         self.steps.append((self.sender, replace(request, outcome=outcome, fault=fault, text=f"PutItem {name} -> ok")))
         if outcome == "ok":
             self.items[name] = attributes
@@ -79,7 +89,7 @@ def judged(experiment, function):
     else:
         failing = store()
         failing.fault = experiment
-        result = judge_failed_write(failing.start().trace(), references, expects_conflicts=False)
+        result = judge_failed_write(failing.start().trace(), references, is_deliberate=False)
     return result and (result.verdict, result.problem)
 
 
@@ -163,12 +173,50 @@ def marks_last(store):
         store.put("done")
 
 
-def takes_a_lock(store):
-    if "lock" not in store.items:
+def creates_and_completes(attribute):
+    def function(store):
+        if "b" not in store.items:
+            yield
+            store.put("b", **{attribute: 1798970000})
+            yield
+            store.put("b", result=1)
+
+    return function
+
+
+def counts_once(attribute):
+    def function(store):
+        if "done" not in store.items["a"]:
+            yield
+            store.put(
+                "a", increments=True, **store.items["a"] | {attribute: store.items["a"][attribute] + 1, "done": 1}
+            )
+
+    return function
+
+
+def numbers_an_item(store):
+    if "b" not in store.items:
         yield
-        store.put("lock", ends=1798970000)
+        store.put("a", increments=True, n=(number := store.items["a"]["n"] + 1))
         yield
-        store.put("lock", result=1)
+        store.put("b", **store.items.get("b", {"number": number}))
+
+
+def archives_two(store):
+    for name in [name for name in "bcde" if name not in store.items][:2]:
+        yield
+        store.put(name)
+
+
+def skips_its_history(store):
+    if store.items["a"]["n"]:
+        for name in ("a", "unchanged", f"audit#{next(IDS)}"):
+            yield
+            if name == "unchanged":
+                store.put("a", n=0)
+            else:
+                store.put(name, n=0)
 
 
 def removes_a_zero(store):
@@ -203,7 +251,21 @@ CASES = {
     "half done": ("crash", marks_first("b"), (FINDING, Problem.HALF_DONE)),
     "a missing history entry": ("crash", marks_first("history"), (ADVICE, Problem.HALF_DONE)),
     "a retry that finishes the work": ("crash", marks_last, None),
-    "a lock that expires": ("crash", takes_a_lock, (ADVICE, Problem.HALF_DONE)),
+    "a lock that expires": ("crash", creates_and_completes("expires"), (ADVICE, Problem.HALF_DONE)),
+    "a date that is no lock": ("crash", creates_and_completes("created"), (FINDING, Problem.HALF_DONE)),
+    "a title that is no history": ("crash", marks_first("A History of Time"), (FINDING, Problem.HALF_DONE)),
+    "only the history is missing": ("crash", skips_its_history, (ADVICE, Problem.HALF_DONE)),
+    "like two whole calls": ("crash", counts_and_creates("n", lambda _: "b"), (ADVICE, Problem.APPLIED_TWICE)),
+    "a key that happens to have the number": (
+        "crash",
+        counts_and_creates("n", lambda _: "order-12"),
+        (ADVICE, Problem.APPLIED_TWICE),
+    ),
+    "a gap in stored numbers": ("crash", numbers_an_item, None),
+    "a worker that moves on": ("crash", archives_two, None),
+    "a check that two calls pass": ("race", counts_once("n"), (FINDING, Problem.APPLIED_TWICE)),
+    "one more version": ("race", counts_once("version"), (ADVICE, Problem.APPLIED_TWICE)),
+    "a number that was taken in vain": ("race", numbers_an_item, (ADVICE, Problem.APPLIED_TWICE)),
     "a zero that stays": ("crash", removes_a_zero, None),
     "a swallowed transaction": ("conflict", returns(lambda: OK, OK), (FINDING, Problem.SWALLOWED)),
     "a swallowed single write": ("error", returns(lambda: OK, OK), (ADVICE, Problem.SWALLOWED)),
@@ -216,6 +278,21 @@ CASES = {
 def test_verdict(name):
     experiment, function, expected = CASES[name]
     assert judged(experiment, function) == expected
+
+
+@pytest.mark.parametrize(
+    ("one", "other", "differs"),
+    [
+        ({"L": [{"N": "1"}, {"N": "2"}]}, {"L": [{"N": "2"}, {"N": "1"}]}, True),
+        ({"SS": ["a", "b"]}, {"SS": ["b", "a"]}, False),
+        ({"BS": [b"a"]}, {"BS": [b"b"]}, True),
+        ({"S": "2027-01-03"}, {"S": "2027-01-04"}, True),
+        ({"S": "2027-01-03T06:00:01Z"}, {"S": "2027-01-03T06:00:02Z"}, False),
+    ],
+)
+def test_which_values_count_as_different(one, other, differs):
+    first, second = (State({}, {ItemId("", "t", "a"): {"v": value}}) for value in (one, other))
+    assert bool(first.differences([second])) is differs
 
 
 def test_the_middle_of_a_long_table_is_left_out():
@@ -249,7 +326,7 @@ def test_a_copied_call_has_its_own_objects_and_locks_but_shares_the_client():
         if not copies:
             frame = sys._getframe()
             with service.lock:
-                copies.extend([copy_of_call(frame, lambda _: False), copy_of_call(frame, lambda _: False)])
+                copies.extend([copy_of_call(frame, lambda _: False, {}), copy_of_call(frame, lambda _: False, {})])
         service.seen.append(event.pop("id") + suffix)
         return service.seen, service.lock.locked(), service.client, more, named
 
@@ -258,6 +335,24 @@ def test_a_copied_call_has_its_own_objects_and_locks_but_shares_the_client():
     assert [copy() for copy in copies] == [first, first] == [(["a!"], False, service.client, (1,), {"b": 2})] * 2
     copies.clear()
     assert not service.client.is_set()
+
+
+class Sentinel:
+    pass
+
+
+def test_a_call_is_copied_with_the_arguments_that_it_began_with():
+    missing, copies = Sentinel(), []
+
+    def handle(event, context, default):
+        at_entry = arguments_at_entry(sys._getframe(), lambda _: True) if not copies else {}
+        event = event.pop("body")
+        del context
+        if not copies:
+            copies.append(copy_of_call(sys._getframe(), lambda kind: kind is Sentinel, at_entry))
+        return event, default is missing
+
+    assert handle({"body": "a"}, None, missing) == copies[0]() == ("a", True)
 
 
 # --- Pausing a call
@@ -283,3 +378,21 @@ def test_a_call_that_has_died_sends_nothing_more_whatever_it_catches():
     assert (sent, call.ended.done()) == (["first"], False)
     call.stop()
     assert (type(call.ended.result(30).value), sent) == (Stopped, ["first"])
+
+
+def test_a_dead_call_leaves_no_work_waiting_in_a_pool():
+    def function():
+        submit = carrying_call(ThreadPoolExecutor.submit)
+        with ThreadPoolExecutor(2) as pool:
+            return len([submit(pool, send, number) for number in range(2 * STOPS_MAX)])
+
+    call = SteppedCall(function, print, print)
+    complete(call.advance(0, timeout_s=30, blocks=True))
+    call.stop()
+    assert call.ended.result(30).value == 2 * STOPS_MAX
+
+
+def test_a_call_is_too_far_from_its_thread_for_freezegun_to_give_it_the_real_time():
+    call = SteppedCall(lambda: traceback.extract_stack(limit=6), print, print)
+    complete(call.advance(timeout_s=30, blocks=True))
+    assert threading.__file__ not in [frame.filename for frame in call.ended.result().value]

@@ -131,7 +131,7 @@ def _is_wrapper(code: CodeType) -> bool:
     return bool(code.co_flags & inspect.CO_NESTED and code.co_flags & inspect.CO_VARARGS)
 
 
-def _function_name(frame: FrameType) -> str:
+def function_name(frame: FrameType) -> str:
     """Return the name of a frame's function, or of the innermost function that it wraps."""
     code, enclosed = frame.f_code, [frame.f_locals.get(name) for name in frame.f_code.co_freevars]
     # A cell can be empty.
@@ -183,9 +183,11 @@ class Callers:
     def source_of(self, line: str) -> str:
         return function_source(self._root, line)
 
+    def is_own_file(self, filename: str) -> bool:
+        return bool(self._path_of(filename))
+
     def is_own_class(self, kind: type) -> bool:
-        """Whether the project defines a class."""
-        return bool(self._path_of(getattr(sys.modules.get(kind.__module__), "__file__", None) or ""))
+        return self.is_own_file(getattr(sys.modules.get(kind.__module__), "__file__", None) or "")
 
     def label(self, headers: MutableMapping[str, Any], waiting: Sequence[FrameType] | None = None) -> Origin | None:
         """Add the calling line to a signed request. This is safe because botocore does not sign the changed headers.
@@ -250,7 +252,7 @@ class Callers:
         if (entry := next((frame for frame in inside_test if not self.is_test(lines[frame])), None)) is None:
             return None
         if entry not in self.calls:
-            function = _function_name(entry)
+            function = function_name(entry)
             self.calls[entry] = Call(function, 1 + sum(call.function == function for call in [*self.calls.values()]))
         return self.calls[entry]
 

@@ -9,7 +9,7 @@ from contextlib import suppress
 from boto3.dynamodb.conditions import Attr
 from botocore.exceptions import ClientError
 
-mails = []
+mails, lock = [], threading.Lock()
 
 
 def logged(function):
@@ -57,6 +57,19 @@ async def add_contact(table, name, contact):
     await loop.run_in_executor(None, functools.partial(table.put_item, Item=item))
 
 
+async def issue_pin(table, event):
+    name = event.pop("name")
+    reads = [asyncio.to_thread(_read, table, f"pin of {name}"), asyncio.to_thread(_note_request, table, name)]
+    stored, _ = await asyncio.gather(*reads)
+    if stored is None:
+        table.put_item(Item=(stored := {"id": f"pin of {name}", "pin": uuid.uuid4().hex}))
+    return stored["pin"]
+
+
+def _note_request(table, name):
+    table.put_item(Item={"id": f"request of {name}"})
+
+
 def order_card(table, name):
     _add(table, name, -5)
     table.put_item(Item={"id": uuid.uuid4().hex, "card": name})
@@ -82,6 +95,15 @@ def withdraw(table, name, amount):
     is_unchanged = Attr("balance").eq(item["balance"]) | Attr("token").eq(token)
     changed = item | {"balance": item["balance"] - amount, "token": token}
     table.put_item(Item=changed, ConditionExpression=is_unchanged)
+
+
+def rename(table, name, title):
+    """Its copies wait for the lock that the original call holds."""
+    lock.acquire()
+    try:
+        table.put_item(Item=_read(table, name) | {"title": title}, ConditionExpression="attribute_exists(id)")
+    finally:
+        lock.release()
 
 
 def open_account(table, name):

@@ -39,6 +39,10 @@ def test_contact(table):
     assert stored(table)["contacts"] == ["grace"]
 
 
+def test_pin(table):
+    assert asyncio.run(bank.issue_pin(table, {"name": "ada"})) == stored(table, "pin of ada")["pin"]
+
+
 @pytest.mark.parametrize("order", [bank.order_card, bank.order_checkbook])
 def test_fee(table, order):
     order(table, "ada")
@@ -55,6 +59,11 @@ def test_interest(table):
 def test_withdrawal(table):
     bank.withdraw(table, "ada", 30)
     assert stored(table)["balance"] == 70
+
+
+def test_renaming(table):
+    bank.rename(table, "ada", "Countess")
+    assert stored(table)["title"] == "Countess"
 
 
 def test_new_account(table):

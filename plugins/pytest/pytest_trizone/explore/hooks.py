@@ -93,6 +93,7 @@ class _Recorder:
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_call(self) -> Iterator[None]:
         self._is_in_call = True
+        self._recording.begin_call()
         with time_limit(self._limit_s):
             yield
         self._is_in_call = False
@@ -116,7 +117,7 @@ class Replay(_Recorder):
         elif not report.passed:
             return
         elif kind in EXPERIMENTS:
-            problem = f"{self._injection} is one of the {run.obstacle}; explore the test again"
+            problem = f"{self._injection} was left out ({run.obstacle}); explore the test again"
         elif kind == LIMIT_BEFORE_FILTER:
             problem = _text_of([one for one in results_without_faults(run) if one.verdict is Verdict.FINDING])
         elif not run.injections:

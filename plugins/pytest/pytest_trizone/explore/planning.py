@@ -105,12 +105,23 @@ def trials_in(run: Run) -> Iterator[Trial]:
                 combination = kind, request.caller, request.shape
                 call_writes = request.is_write or run.call_writes(at)
                 trial = Trial(injection, request, combination, origin.lines, origin.path, call_writes)
-                # Such a conflict can at worst be "not handled", which one test shows as well as many.
-                is_minor = kind == "conflict" and not run.may_mistake_conflict(request)
-                yield replace(trial, combination=(*combination, _MINOR), variant=(), path=()) if is_minor else trial
+                if _is_minor(kind, run, request, call_writes=call_writes):
+                    # Any one caller of a read may crash on a missing item.
+                    trial = replace(trial, combination=(*combination, _MINOR), path=trial.path if kind in STALE else ())
+                yield trial
         if request.is_write:
             # Data that the test itself writes represents old data, which a stale read would not miss.
             writes.add(request, is_old=not run.is_application(request))
+
+
+def _is_minor(kind: str, run: Run, request: Request, *, call_writes: bool) -> bool:
+    """Whether a fault rarely leads to a finding, so that one test shows as much as several."""
+    if kind == "conflict":
+        return not run.may_mistake_conflict(request)
+    if kind == "lost-response":
+        # The SDK gives a transaction a token, which makes its retry harmless.
+        return request.operation in TRANSACTIONS or not (request.increments or "condition" in request.expressions)
+    return kind in STALE and not call_writes
 
 
 def repeats_in(run: Run) -> Iterator[Trial]:
@@ -213,7 +224,9 @@ class Plan:
 
         A run that has time for only a few rounds then still covers many combinations.
         """
-        chosen = [_choose(ways)[: 1 if _MINOR in key else None] for key, ways in self._trials.items()]
+        chosen = [
+            _choose(ways, 1 if _MINOR in key else TESTS_PER_COMBINATION_MAX) for key, ways in self._trials.items()
+        ]
         return [
             [trials[number] for trials in chosen if number < len(trials) and self._can_happen(trials[number])]
             for number in range(max([TESTS_PER_COMBINATION_MAX, *map(len, chosen)]))
@@ -232,7 +245,7 @@ def _preference(trial: Trial) -> tuple[bool, int]:
     return not trial.call_writes, int(trial.duration_s).bit_length()
 
 
-def _choose(ways: Mapping[tuple[str, ...], list[Trial]]) -> list[Trial]:
+def _choose(ways: Mapping[tuple[str, ...], list[Trial]], tests_max: int) -> list[Trial]:
     """Choose among the trials of one combination, which `ways` holds by variant.
 
     One function can send requests for many callers, so each caller gets a trial. Then every variant gets one before
@@ -245,4 +258,4 @@ def _choose(ways: Mapping[tuple[str, ...], list[Trial]]) -> list[Trial]:
         if len(trial.path) > 1 and len(by_caller) < CALLERS_PER_COMBINATION_MAX:
             by_caller.setdefault(place_of(trial.path[1]), trial)
     others = [trial for trial in trials if trial not in by_caller.values()]
-    return [*by_caller.values(), *others[: max(0, TESTS_PER_COMBINATION_MAX - len(by_caller))]]
+    return [*by_caller.values(), *others[: max(0, tests_max - len(by_caller))]]

@@ -52,8 +52,15 @@ class Recording:
         if self._injection is not None and self._injection.kind in KINDS:
             self._fault = call("request_fault", **self._injection.rule)["fault"]
 
+    def begin_call(self) -> None:
+        """Call it after the fixtures have been set up."""
+        if self._repeater is not None:
+            self._repeater.watch_arguments()
+
     def stop(self) -> None:
         """Collect the requests and remove the fault. Call it before the teardown."""
+        if self._repeater is not None:
+            self._repeater.close()
         if self._cursor is None:
             return
         shared, callers = self._lifecycle.shared, self._lifecycle.callers
@@ -69,10 +76,8 @@ class Recording:
         if shared.has_injected or (self._injection is None and self.run.injections):
             obstacle = "tests that inject faults by themselves"
         if self._repeater is not None:
-            self.run, obstacle = (
-                replace(self.run, repeated=self._repeater.findings),
-                obstacle or self._repeater.obstacle,
-            )
+            self.run = replace(self.run, repeated=self._repeater.findings)
+            obstacle = obstacle or self._repeater.obstacle
         self.run, self._cursor = replace(self.run, obstacle=obstacle), None
 
     def _collect(self) -> str:

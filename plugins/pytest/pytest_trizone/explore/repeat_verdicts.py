@@ -7,7 +7,7 @@ Most differences from that are harmless, such as one history item fewer. Only th
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 from typing import Final
@@ -17,12 +17,13 @@ from ..races.states import Fact, State
 from ..races.traces import Trace
 from ..request_log import Request
 from .findings import Evidence, Finding, Problem, Verdict
-from .runs import TRANSACTIONS
+from .runs import TRANSACTIONS, identities
 
 # A crash may leave a gap in such a number.
 _SEQUENCE: Final = re.compile(r"version|revision|seq|attempt|retr(y|ies)|(last|next).?(id|number)", re.IGNORECASE)
 # A history with an entry too many or too few is rarely worth failing a run for.
 _HISTORY: Final = re.compile(r"audit|history|journal|(?<![a-z])logs?(?![a-z])", re.IGNORECASE)
+_LEASE: Final = re.compile(r"expir|until|lease|lock|ttl|timeout|deadline|heartbeat|claim|start", re.IGNORECASE)
 _EXPERIMENTS: Final = {
     "race": ("ran twice at the same time", ("first call", "second call")),
     "crash": ("died between two writes, and was called again", ("first call", "retry")),
@@ -59,9 +60,10 @@ def judge_race(trace: Trace, references: References) -> Finding | None:
         if (amounts := references.amounts(fact, trace)) is None or not (writes := trace.writes(0, fact)):
             continue
         first, both, actual = amounts
-        if _exceeds(actual, first) and _exceeds(actual, both or first):
+        if _exceeds(actual, first) and _exceeds(actual, both or first) and (writes[-1].increments or not fact.item.key):
             problem = Problem.APPLIED_TWICE if fact.item.key else Problem.EXTRA_ITEM
-            return _finding(problem, "race", writes[-1], trace, twice, fact)
+            verdict = Verdict.ADVICE if _is_sequence(fact, once.state) else Verdict.FINDING
+            return _finding(problem, "race", writes[-1], trace, twice, fact, verdict)
         is_increment = both == 2 * first or trace.state.old_value(fact) is None
         if fact.item.key and is_increment and actual == first and trace.writes(1, fact):
             return _finding(Problem.OVERWRITTEN, "race", writes[-1], trace, twice, fact)
@@ -91,21 +93,37 @@ def _judge_claim(trace: Trace, references: References) -> Finding | None:
 def judge_crash(trace: Trace, references: References, unsent: Request) -> Finding | None:
     """Evaluate a run in which call 0 died instead of sending a write like `unsent`, and call 1 was its retry."""
     state, once = trace.state, references.once[0]
-    facts = state.differences(_states(references.once))
-    if not state.differences(_states(references.twice)):
-        return None
     # A zero that was not removed means the same as no number.
-    facts = [fact for fact in facts if (state.value(fact) or 0) != (once.state.value(fact) or 0)]
+    facts = [
+        fact
+        for fact in state.differences(_states(references.once))
+        if (state.value(fact) or 0) != (once.state.value(fact) or 0)
+    ]
+    # If the result is that of two whole calls, the function may never be meant to be retried.
+    verdict = Verdict.FINDING if state.differences(_states(references.twice)) else Verdict.ADVICE
     undone = [fact for fact in facts if once.writes(0, fact) and not _is_ahead(fact, trace, references)]
-    if undone and not any((write.caller, write.shape) == (unsent.caller, unsent.shape) for write in trace.writes(1)):
-        fact = next((fact for fact in undone if unsent in once.writes(0, fact)), undone[0])
-        verdict = Verdict.ADVICE if _holds_lease(trace, once) else Verdict.FINDING
+    is_finished = any((write.caller, write.shape) == (unsent.caller, unsent.shape) for write in trace.writes(1))
+    if undone and not is_finished and verdict is Verdict.FINDING:
+        important = [fact for fact in undone if not all(map(_is_history, once.writes(0, fact)))]
+        fact = next((fact for fact in important if unsent in once.writes(0, fact)), (important or undone)[0])
+        verdict = verdict if important and not _holds_lease(trace, once) else Verdict.ADVICE
         return _finding(Problem.HALF_DONE, "crash", unsent, trace, once, fact, verdict)
     for fact in sorted(facts, key=lambda fact: not fact.item.key):
-        if _is_ahead(fact, trace, references) and not _is_sequence(fact, state) and (writes := trace.writes(0, fact)):
+        writes = [write for write in trace.writes(0, fact) if _is_repeated(write, trace, references)]
+        if writes and _is_ahead(fact, trace, references) and not _is_sequence(fact, once.state, state):
             problem = Problem.APPLIED_TWICE if fact.item.key else Problem.EXTRA_ITEM
-            return _finding(problem, "crash", writes[-1], trace, once, fact)
+            return _finding(problem, "crash", writes[-1], trace, once, fact, verdict)
     return None
+
+
+def _is_repeated(write: Request, trace: Trace, references: References) -> bool:
+    """Whether the retry has made the same write, apart from generated keys, instead of moving on to other items."""
+    one, other = (identities(key for _, request in run.steps for key in request.keys) for run in references.twice)
+    stable = one & other
+    return any(
+        again.shape == write.shape and identities(again.keys) & stable == identities(write.keys) & stable
+        for again in trace.writes(1)
+    )
 
 
 def _is_ahead(fact: Fact, trace: Trace, references: References) -> bool:
@@ -118,20 +136,35 @@ def _exceeds(change: Decimal, expected: Decimal) -> bool:
     return (change - expected) * expected > 0
 
 
-def _is_sequence(fact: Fact, state: State) -> bool:
-    """Whether a number only counts versions or attempts, or has been used to name a new item."""
-    number = re.compile(rf"(?<![0-9a-f.])0*{re.escape(str(state.value(fact)))}(?![0-9a-f.])")
-    new_keys = (item.key for item in state.changes if item != fact.item and item not in state.before)
-    return bool(fact.path) and bool(_SEQUENCE.search(fact.path[-1]) or any(map(number.search, new_keys)))
+def _is_sequence(fact: Fact, *states: State) -> bool:
+    """Whether a number only counts versions or attempts, or has been used to number another item in each state."""
+    if not fact.path:
+        return False
+    return bool(_SEQUENCE.search(fact.path[-1]) or set.intersection(*({*_uses(fact, state)} for state in states)))
+
+
+def _uses(counter: Fact, state: State) -> Iterator[tuple[str, ...]]:
+    """Yield the tables in whose keys, and the attributes in which, the value of a counter has been stored."""
+    value = state.value(counter)
+    number = re.compile(rf"(?<![0-9a-f.])0*{re.escape(str(value))}(?![0-9a-f.])")
+    for (item, path), (old, new) in state.changed.items():
+        if item.key and item != counter.item and old != new and (new == value if path else number.search(item.key)):
+            yield item.table, *path
 
 
 def _holds_lease(trace: Trace, once: Trace) -> bool:
-    """Whether the dead call has stored a time in an item that it would have written again, as a lock's expiry is."""
-    changed = trace.state.changed.items()
-    return any(new == TIME and len(once.writes(0, fact)) > 1 for fact, (_, new) in changed)
+    """Whether the dead call has stored a lock's expiry in an item that it would have written again."""
+    times = (fact for fact, (_, new) in trace.state.changed.items() if new == TIME)
+    return any(_LEASE.search(fact.item.key + fact.path[-1]) and len(once.writes(0, fact)) > 1 for fact in times)
 
 
-def judge_failed_write(trace: Trace, references: References, *, expects_conflicts: bool) -> Finding | None:
+def _is_history(write: Request) -> bool:
+    keys = (str(value) for one in write.keys for typed in one["key"].values() for value in typed.values())
+    names = [write.caller.rpartition(" in ")[2], *write.tables, *(key for key in keys if " " not in key)]
+    return write.operation not in TRANSACTIONS and any(map(_HISTORY.search, names))
+
+
+def judge_failed_write(trace: Trace, references: References, *, is_deliberate: bool) -> Finding | None:
     """Evaluate a run in which one write of the call got an error."""
     requests, outcome = trace.requests(0), trace.outcomes[0]
     at = next((at for at, request in enumerate(requests) if request.fault), None)
@@ -146,7 +179,7 @@ def judge_failed_write(trace: Trace, references: References, *, expects_conflict
     if not lost:
         return None
     # A single write is often optional, like that of a cache or a statistic. A transaction rarely is.
-    verdict = Verdict.FINDING if write.fault == "conflict" and not expects_conflicts else Verdict.ADVICE
+    verdict = Verdict.FINDING if write.fault == "conflict" and not is_deliberate else Verdict.ADVICE
     return _finding(Problem.SWALLOWED, write.fault, write, trace, once, lost[0], verdict)
 
 
@@ -167,6 +200,5 @@ def _finding(
     items = ("", "")
     if reference and fact:
         items = trace.state.describe(fact, reference.state), reference.state.describe(fact, trace.state)
-    if _HISTORY.search(" ".join([write.caller.rpartition(" in ")[2], *write.tables, str(write.keys)])):
-        verdict = verdict if write.operation in TRANSACTIONS else Verdict.ADVICE
+    verdict = Verdict.ADVICE if _is_history(write) else verdict
     return Finding(problem, kind, write, verdict, symptom, evidence=Evidence(trace.side_by_side(headings), *items))

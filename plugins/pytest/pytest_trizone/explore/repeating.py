@@ -6,18 +6,24 @@ The items are then restored, and the original call continues.
 
 from __future__ import annotations
 
+import asyncio
 import inspect
-from collections.abc import AsyncIterator, Callable, Iterable
+import sys
+import threading
+from collections.abc import AsyncIterator, Iterable
+from concurrent.futures import Future
 from dataclasses import replace
 from functools import partial
-from typing import Final
+from types import FrameType
+from typing import Any, Final
 
-from ..callers import Call
+from ..callers import Call, function_name
 from ..errors import TrizoneError
 from ..lifecycle import Lifecycle
 from ..races.experiment import Experiment
+from ..races.stepping import wait_for_any
 from ..races.traces import Trace
-from .calls import copy_of_call
+from .calls import arguments_at_entry, copy_of_call
 from .findings import Finding
 from .planning import REPEAT, Injection, repeat_positions
 from .repeat_verdicts import References, judge_crash, judge_failed_write, judge_race
@@ -25,7 +31,8 @@ from .runs import TRANSACTIONS, Run
 
 # The first run can differ from later ones because it fills a cache, so there may be a third.
 REFERENCE_RUNS_MAX: Final = 3
-_NOT_REPEATABLE: Final = "calls that behave differently when they are repeated"
+# Code that sends a failed write elsewhere, or knows about conflicts, has not swallowed the failure by accident.
+_DELIBERATE: Final = r"TransactionConflict|\bexcept\b[\s\S]*(send|queue|publish|invoke|fallback|schedule)\w*[(.]"
 
 
 class Repeater:
@@ -35,18 +42,50 @@ class Repeater:
         self._lifecycle = lifecycle
         self._injection = injection
         self._limit_s = limit_s
-        self._has_started = False
+        self._is_first = threading.Lock()
+        self._ended: Future[None] = Future()
+        self._arguments: dict[FrameType, dict[str, Any]] = {}
         self.findings: list[Finding] = []
         self.obstacle = "calls that the test did not make again"
 
+    def watch_arguments(self) -> None:
+        """Note the arguments with which this thread calls the function. This slows it down until the call begins."""
+        if sys.getprofile() is None and not self._is_first.locked():
+            sys.setprofile(self._on_event)
+
+    def close(self) -> None:
+        """Call it at the end of the test."""
+        self._stop_watching()
+        if hasattr(self, "_experiment"):
+            self._experiment.close()
+
+    def _on_event(self, frame: FrameType, event: str, _: object) -> None:
+        callers = self._lifecycle.callers
+        is_new = event == "call" and callers.is_own_file(frame.f_code.co_filename) and frame not in self._arguments
+        if is_new and function_name(frame) == self._injection.operation:
+            self._arguments[frame] = arguments_at_entry(frame, callers.is_own_class)
+
+    def _stop_watching(self) -> None:
+        if sys.getprofile() == self._on_event:
+            sys.setprofile(None)
+
     async def before_request(self, call: Call, *, blocks: bool) -> None:
         """Repeat `call` if it is the expected one. `blocks` is true if its request comes from a synchronous client."""
-        if self._has_started or call != (self._injection.operation, self._injection.position):
-            return
-        self._has_started, self.obstacle = True, _NOT_REPEATABLE
+        if call == (self._injection.operation, self._injection.position) and self._is_first.acquire(blocking=False):
+            self._stop_watching()
+            try:
+                await self._repeat(call, blocks=blocks)
+            finally:
+                self._ended.set_result(None)
+        elif self._is_first.locked() and not self._ended.done() and not (blocks and asyncio._get_running_loop()):
+            # The test's concurrent requests would disturb the experiments.
+            await wait_for_any([self._ended], None, blocks=blocks)
+
+    async def _repeat(self, call: Call, *, blocks: bool) -> None:
+        self.obstacle = f"calls of {call.function}(), which behaves differently when it is repeated"
         shared, callers = self._lifecycle.shared, self._lifecycle.callers
-        frame = next(frame for frame, other in callers.calls.items() if other == call)
-        self._copy: Callable[[], Callable[[], object]] = partial(copy_of_call, frame, callers.is_own_class)
+        frame = next(frame for frame, other in [*callers.calls.items()] if other == call)
+        self._copy = partial(copy_of_call, frame, callers.is_own_class, self._arguments.get(frame, {}))
         is_async = bool(frame.f_code.co_flags & (inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR))
         try:
             self._experiment = Experiment(
@@ -62,7 +101,7 @@ class Repeater:
             finally:
                 self._experiment.reset()
         except TrizoneError as error:
-            self.obstacle = f"calls that could not be repeated, because {error}"
+            self.obstacle = f"calls of {call.function}(), because {error}"
 
     async def _references(self) -> References | None:
         """Make the call once and twice, until two such runs have sent the same requests."""
@@ -112,7 +151,7 @@ class Repeater:
             trace = await self._experiment.finish()
         finally:
             control("heal", fault=fault)
-        return judge_failed_write(trace, references, expects_conflicts=run.mentions(write, "TransactionConflict"))
+        return judge_failed_write(trace, references, is_deliberate=run.mentions(write, _DELIBERATE))
 
 
 def _requests_of(trace: Trace) -> Iterable[tuple[int, str, str]]:

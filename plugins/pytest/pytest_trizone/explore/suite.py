@@ -1,7 +1,7 @@
 """Runs the trials of a suite within the time budget, and confirms each finding. It knows nothing about pytest.
 
-Invariant: a finding of a rerun has occurred twice, though perhaps for different callers of its line. If it was
-caused by a fault in the whole test, the test has also passed without the fault between those two runs.
+Invariant: a finding that the request log does not prove has occurred twice, though perhaps for different callers of
+its line. If it shows as a failure of the test, the test has also passed without the fault between those two runs.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from .planning import REPEAT, Injection, Trial
 from .report import Report
 from .runs import Run
 from .survey import Survey
-from .verdicts import judge
+from .verdicts import is_proven, judge
 
 
 class Runner(Protocol):
@@ -85,7 +85,7 @@ class Suite:
         try:
             results = self._results_of(trial)
             findings = [replace(one, is_shared=False) for one in results if one.verdict is Verdict.FINDING]
-            if not all(map(self._report.covers, findings)):
+            if not all(is_proven(one) or self._report.covers(one) for one in findings):
                 results = self._confirmed(trial, results)
         except _LeftOut as reason:
             self._report.leave_out(str(reason))

@@ -41,6 +41,8 @@ def judge(run: Run, *, call_wrote: bool = False) -> Finding | None:
     # An application that raises an error for unprocessed entries has not lost them silently.
     if hit.fault == "conflict" and not _is_mistaken(run, hit, failure):
         is_passed_on = True
+    if logged is not None and logged.problem is Problem.FAILED_OWN_CONDITION and _is_callers_condition(run, hit, text):
+        is_passed_on, logged = True, None
     if is_passed_on and (logged is None or hit.fault == "unprocessed"):
         return Finding(Problem.FAILED, hit.fault, hit, Verdict.NOT_HANDLED, failure.summary)
     if logged is not None:
@@ -51,6 +53,19 @@ def judge(run: Run, *, call_wrote: bool = False) -> Finding | None:
         is_harmless = _is_last_page(hit, _start_keys(run)) and run.paging(hit) == "passes on"
     verdict = Verdict.ASSUMED if is_harmless else Verdict.FINDING
     return Finding(Problem.FAILED, hit.fault, hit, verdict, failure.summary)
+
+
+def is_proven(finding: Finding) -> bool:
+    """Whether the request log alone shows a finding, so that a flaky test cannot have caused it."""
+    is_logged = finding.problem in (Problem.APPLIED_TWICE, Problem.NOT_RESENT, Problem.NOT_CONTINUED)
+    return is_logged and bool(finding.request.fault)
+
+
+def _is_callers_condition(run: Run, write: Request, failure: str) -> bool:
+    """Whether the test has given its own condition to a general function, and has got the SDK's error back."""
+    sources = run.sources(write)
+    is_general = len(sources) == 1 and sources[0] and not re.search(r"exist|ConditionExpression|condition=", sources[0])
+    return bool(is_general) and "ConditionalCheckFailed" in failure
 
 
 def _is_mistaken(run: Run, conflict: Request, failure: Failure) -> bool:

@@ -9,7 +9,7 @@ import re
 import secrets
 import threading
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from functools import partial
 from typing import Any, Final
 
@@ -31,8 +31,8 @@ _CONSISTENT: Final = re.compile(rb'"ConsistentRead": *true')
 
 
 class Experiment:
-    """Use `start` and `advance` to run calls, `finish` to get their trace, and `reset` before the next run and at
-    the end. Methods raise TrizoneError.
+    """Use `start` and `advance` to run calls, `finish` to get their trace, `reset` after each run, and `close` at the
+    end. Methods raise TrizoneError.
     """
 
     def __init__(
@@ -51,6 +51,7 @@ class Experiment:
         """
         self.blocks = blocks
         self.calls: list[SteppedCall] = []
+        self._hanging: list[SteppedCall] = []
         self._control = control
         self._tables = Tables(client_for)
         self._limit_s = limit_s
@@ -96,12 +97,22 @@ class Experiment:
     def reset(self) -> None:
         """End the calls that are still running, and restore the items."""
         for call in self.calls:
-            call.abandon()
+            call.stop()
+            if call.task is not None:
+                call.task.cancel()
+            elif not call.ended.done():
+                self._hanging.append(call)
         self._patches.undo()
         if self.calls:
             self._tables.restore(self._state or self._read_state())
         self.calls, self._requests, self._senders = [], [], {}
         self._salt, self._is_settled = secrets.token_hex(), False
+
+    def close(self) -> None:
+        """Interrupt the calls that still hang, so that they cannot continue after the test's mocks are gone."""
+        wait([call.ended for call in self._hanging], TURN_S_MAX)
+        for call in self._hanging:
+            call.interrupt()
 
     def _read_state(self) -> State:
         response = self._control("requests", after=self._cursor)

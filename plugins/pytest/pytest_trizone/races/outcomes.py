@@ -16,8 +16,8 @@ from typing import Final
 DEPTH_MAX: Final = 4
 MEMBERS_MAX: Final = 50
 TIME: Final = "a time"
-# A date, a time of day, or the seconds or milliseconds since 1970
-_TIME: Final = re.compile(r"\d{4}-\d\d-\d\d|\d\d:\d\d:\d\d|(?<![\w.-])[12]\d{9}(\d{3}){0,3}(?![\w-])")
+# A time of day, or the seconds or milliseconds since 1970
+_TIME: Final = re.compile(r"\d\d:\d\d|(?<![\w.-])[12]\d{9}(\d{3}){0,3}(?![\w-])")
 
 Path = tuple[str, ...]
 

@@ -47,6 +47,7 @@ async def race(
                 await _apply(check, trace)
     finally:
         experiment.reset()
+        experiment.close()
 
 
 async def _run_serially(

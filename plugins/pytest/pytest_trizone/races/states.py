@@ -34,9 +34,13 @@ class Fact(NamedTuple):
     path: Path = ()
 
 
+def _base64(data: bytes) -> str:
+    return b64encode(data).decode()
+
+
 def key_text(key: Json) -> str:
     """Return the same text for a key in an SDK's response and for that key in the request log."""
-    return json.dumps(key, sort_keys=True, default=lambda data: b64encode(data).decode())
+    return json.dumps(key, sort_keys=True, default=_base64)
 
 
 @dataclass(frozen=True)
@@ -111,6 +115,9 @@ def _values(attribute: Json, path: Path) -> Iterator[tuple[Path, Value]]:
     ((kind, value),) = attribute.items()
     if kind in ("M", "L", "SS", "NS", "BS"):
         yield path, Decimal(len(value))
+        if kind != "M":
+            members = value if kind == "L" else sorted(value)
+            yield (*path, "[]"), without_time(_text({kind: members}))
         for name, member in value.items() if kind == "M" else ():
             yield from _values(member, (*path, name))
     else:
@@ -126,4 +133,4 @@ def _text(attribute: Json) -> str:
         return "{" + ", ".join(f"{name}: {_text(member)}" for name, member in value.items()) + "}"
     if kind in ("L", "SS", "NS", "BS"):
         return "[" + ", ".join(_text(member if kind == "L" else {kind[0]: member}) for member in value) + "]"
-    return value if kind == "N" else "null" if kind == "NULL" else json.dumps(value, ensure_ascii=False, default=repr)
+    return value if kind == "N" else "null" if kind == "NULL" else json.dumps(value, ensure_ascii=False, default=_base64)

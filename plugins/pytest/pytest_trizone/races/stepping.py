@@ -28,9 +28,12 @@ from .outcomes import Outcome
 T = TypeVar("T")
 # A generator, such as the body of a context manager, is run until it ends or has yielded this many values.
 YIELDS_MAX: Final = 1000
-# Code that keeps catching Stopped is left paused after this many attempts.
+# A thread or task that keeps catching Stopped is left paused after this many attempts.
 STOPS_MAX: Final = 100
+# freezegun gives the real time to code that is within this many frames of the threading module.
+PADDING_FRAMES: Final = 5
 CURRENT: Final[ContextVar[SteppedCall | None]] = ContextVar("trizone_stepped_call", default=None)
+_STOPS: Final = ContextVar("trizone_stops", default=0)
 _WORKER: Final = threading.local()
 
 
@@ -62,13 +65,11 @@ def carrying_call(submit: Callable[..., Future[Any]]) -> Callable[..., Future[An
         call, frames = CURRENT.get(), [frame for frame, _ in walk_stack(sys._getframe())]
 
         def work() -> object:
-            _WORKER.submitter, token = frames, CURRENT.set(call)
-            try:
-                return function(*more, **named)
-            finally:
-                CURRENT.reset(token)
+            _WORKER.submitter = frames
+            CURRENT.set(call)
+            return function(*more, **named)
 
-        return submit(pool, work)
+        return submit(pool, lambda: copy_context().run(work))
 
     return submit_for_call
 
@@ -95,7 +96,6 @@ class SteppedCall:
         self._thread: threading.Thread | None = None
         self._lock = threading.Lock()
         self._allowed: float = 0
-        self._stops_left = 0
         self._is_stopped = False
         self._paused: Future[None] = Future()
         self._resumed: Future[None] = Future()
@@ -116,15 +116,12 @@ class SteppedCall:
 
     def stop(self) -> None:
         """Make the pending request and all later ones raise Stopped instead of being sent."""
-        self._is_stopped, self._stops_left = True, STOPS_MAX
+        self._is_stopped = True
         self._resume(0)
 
-    def abandon(self) -> None:
-        """Interrupt the call wherever it is, so that it cannot continue after the test's mocks are gone."""
-        self.stop()
-        if self.task is not None:
-            self.task.cancel()
-        elif self._thread is not None and not self.ended.done():
+    def interrupt(self) -> None:
+        """Raise Stopped in the call's thread, wherever it is. This is a last resort, as it can leave a lock held."""
+        if self._thread is not None and not self.ended.done():
             with suppress(AttributeError):
                 thread = ctypes.c_ulong(self._thread.ident or 0)
                 ctypes.pythonapi.PyThreadState_SetAsyncExc(thread, ctypes.py_object(Stopped))
@@ -145,8 +142,8 @@ class SteppedCall:
     def _take_turn(self) -> Future[None] | None:
         """Use up one allowed request, or return the future to wait for."""
         with self._lock:
-            if self._stops_left:
-                self._stops_left -= 1
+            if self._is_stopped and _STOPS.get() < STOPS_MAX:
+                _STOPS.set(_STOPS.get() + 1)
                 raise Stopped
             if self._allowed and not self._is_stopped:
                 self._allowed -= 1
@@ -164,7 +161,7 @@ class SteppedCall:
     def _run_in_thread(self) -> None:
         CURRENT.set(self)
         try:
-            result = self._function()
+            result = _padded(self._function, PADDING_FRAMES)
             is_async = inspect.isawaitable(result) or inspect.isasyncgen(result)
             outcome = Outcome.of(asyncio.run(_finish(result)) if is_async else complete(_finish(result)))
         except BaseException as error:
@@ -178,6 +175,10 @@ class SteppedCall:
         except BaseException as error:
             outcome = Outcome.of(error)
         self.ended.set_result(outcome)
+
+
+def _padded(function: Callable[[], object], frames: int) -> object:
+    return _padded(function, frames - 1) if frames else function()
 
 
 async def _finish(result: Any) -> object:
