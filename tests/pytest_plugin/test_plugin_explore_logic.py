@@ -128,6 +128,13 @@ def through(*callers, requests=None, **more):
     return replace(run, origins=dict(zip(run.origins, origins, strict=True)), allows_repeats=requests is not None)
 
 
+def test_a_much_slower_test_is_used_only_if_there_is_no_other():
+    plan = Plan()
+    for test, duration_s in (("slow", 5.0), ("fast", 0.1), ("medium", 1.5)):
+        plan.add(calls([guarded()]), test, duration_s)
+    assert [trial.test for trials in plan.rounds() for trial in trials] == ["fast", "medium"]
+
+
 def test_each_caller_of_a_shared_helper_gets_a_test():
     assert [trials[0].split()[0] for trials in planned(*map(through, "aaabcde"))] == [f"test{n}" for n in "03456"]
 
@@ -229,6 +236,14 @@ VERDICTS = {
     "library stopped early": (Run([SHORT], origins={"": Origin("application", is_paginated=True)}), None),
     "resent": (calls([PARTIAL, write("b")]), None),
     "only read": (calls([PARTIAL], [read("b")]), (FINDING, Problem.NOT_RESENT)),
+    "only logs unprocessed": (
+        calls([PARTIAL], **source("log(page['UnprocessedItems'])\nreturn count\n")),
+        (FINDING, Problem.NOT_RESENT),
+    ),
+    "returns unprocessed": (
+        calls([PARTIAL], **source("return Result(\n  items,\n  page['UnprocessedKeys'],\n)", failure=FAILED)),
+        (ASSUMED, Problem.FAILED),
+    ),
     "raises for unprocessed": (calls([PARTIAL], **raising("1 unprocessed")), (NOT_HANDLED, Problem.FAILED)),
     "continued": (calls([SHORT, page(start_key=SHORT.last_key)]), None),
     "not continued": (calls([SHORT], **source("# LastEvaluatedKey")), (FINDING, Problem.NOT_CONTINUED)),

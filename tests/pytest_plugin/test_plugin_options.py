@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import ast
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
+import pytest_trizone
 from pytest_trizone.options import Seed, add_options, read_options, seed_of
+from syntax_trees import parse_source
 
 from local.base.errors import CommandError
 from local.control.faults import FaultEffect, combined, delay_ms_of
@@ -118,3 +121,13 @@ def test_overlapping_faults_add_up_in_their_own_cluster() -> None:
 def test_a_delay_must_be_a_number_of_seconds(seconds: object) -> None:
     with pytest.raises(CommandError, match="seconds must be a number"):
         delay_ms_of(seconds)
+
+
+def test_the_plugin_has_the_syntax_of_python_3_10():
+    """The linter checks the rest, but does not know that 3.10 refuses `await` in a nested comprehension."""
+    comprehensions = ast.ListComp | ast.SetComp | ast.DictComp | ast.GeneratorExp
+    for file in Path(pytest_trizone.__file__).parent.rglob("*.py"):
+        tree = parse_source(file.read_text())
+        outer = [node for node in ast.walk(tree) if isinstance(node, comprehensions)]
+        inner = [node for one in outer for node in ast.walk(one) if node is not one and node in outer]
+        assert not [node.lineno for one in inner for node in ast.walk(one) if isinstance(node, ast.Await)], file

@@ -96,6 +96,16 @@ def test_a_transaction_with_a_fixed_token_takes_effect_in_every_order(cluster, t
     assert seen == [11, 11]
 
 
+def test_more_items_than_fit_in_a_batch_are_restored(cluster, table):
+    def fill():
+        with table.batch_writer() as batch:
+            for number in range(30):
+                batch.put_item(Item={"id": str(number)})
+
+    cluster.race(fill, lambda: table.delete_item(Key=KEY))
+    assert table.scan(ConsistentRead=True)["Items"] == [KEY | {"n": 10}]
+
+
 def test_functions_that_share_a_lock_do_not_race(cluster, table):
     lock = threading.Lock()
 

@@ -280,6 +280,21 @@ def test_verdict(name):
     assert judged(experiment, function) == expected
 
 
+def test_the_write_that_resets_a_counter_is_blamed_instead_of_the_increment():
+    def function(store):
+        if "b" not in store.items:
+            yield
+            store.put("b", n=100)
+        yield
+        store.put("b", increments=True, n=store.items["b"]["n"] + 1)
+
+    def store():
+        return Store(function, {})
+
+    references = References([store().start().trace()] * 2, [store().start().start().trace()] * 2)
+    assert not judge_race(store().start(0).start().advance(0).trace(), references).request.increments
+
+
 @pytest.mark.parametrize(
     ("one", "other", "differs"),
     [

@@ -217,7 +217,8 @@ class Plan:
             similar = self._trials.setdefault(trial.combination, {}).setdefault(trial.variant, [])
             similar.append(replace(trial, test=test, duration_s=duration_s))
             similar.sort(key=_preference)
-            del similar[TESTS_PER_COMBINATION_MAX:]
+            # A repeated call is not judged by its test, so another test of the same variant would show the same.
+            del similar[1 if trial.injection.kind == REPEAT else TESTS_PER_COMBINATION_MAX :]
 
     def rounds(self) -> list[list[Trial]]:
         """Group the trials into rounds, each with at most one trial per `Trial.combination`.
@@ -249,7 +250,7 @@ def _choose(ways: Mapping[tuple[str, ...], list[Trial]], tests_max: int) -> list
     """Choose among the trials of one combination, which `ways` holds by variant.
 
     One function can send requests for many callers, so each caller gets a trial. Then every variant gets one before
-    any gets a second.
+    any gets a second, except in tests that are much slower than the first.
     """
     ranked = [(rank, trial) for similar in ways.values() for rank, trial in enumerate(similar)]
     trials = [trial for _, trial in sorted(ranked, key=lambda one: (one[0], _preference(one[1])))]
@@ -257,5 +258,6 @@ def _choose(ways: Mapping[tuple[str, ...], list[Trial]], tests_max: int) -> list
     for trial in trials:
         if len(trial.path) > 1 and len(by_caller) < CALLERS_PER_COMBINATION_MAX:
             by_caller.setdefault(place_of(trial.path[1]), trial)
-    others = [trial for trial in trials if trial not in by_caller.values()]
+    slowness_max = _preference(trials[0])[1] + 1
+    others = [one for one in trials if one not in by_caller.values() and _preference(one)[1] <= slowness_max]
     return [*by_caller.values(), *others[: max(0, tests_max - len(by_caller))]]

@@ -123,7 +123,7 @@ class Recording:
                 is_deliberate = getline(frame.f_code.co_filename, number).lstrip().startswith("raise ")
                 is_built_in = type(error).__module__ == "builtins" and isinstance(error, Exception)
                 is_crash = is_built_in and not is_deliberate and not self._lifecycle.callers.is_test(lines[0])
-                if is_built_in and not is_deliberate and not isinstance(error, AssertionError):
+                if is_built_in and not is_deliberate and not (isinstance(error, AssertionError) and str(error)):
                     # A message such as "'NoneType' object is not subscriptable" means little without its line.
                     summary += f" in `{_summary(getline(frame.f_code.co_filename, number))}`"
                 break

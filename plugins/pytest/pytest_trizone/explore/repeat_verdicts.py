@@ -66,7 +66,9 @@ def judge_race(trace: Trace, references: References) -> Finding | None:
             return _finding(problem, "race", writes[-1], trace, twice, fact, verdict)
         is_increment = both == 2 * first or trace.state.old_value(fact) is None
         if fact.item.key and is_increment and actual == first and trace.writes(1, fact):
-            return _finding(Problem.OVERWRITTEN, "race", writes[-1], trace, twice, fact)
+            # An increment cannot have overwritten anything.
+            write = next((write for write in reversed(writes) if not write.increments), writes[-1])
+            return _finding(Problem.OVERWRITTEN, "race", write, trace, twice, fact)
     return _judge_claim(trace, references)
 
 

@@ -28,7 +28,7 @@ _SECTIONS: Final = {
     Verdict.NOT_HANDLED: ("Not handled (the injected error reached the test):", "{} not handled"),
     Verdict.FLAKY: ("Flaky tests, whose results vary between runs:", "{} flaky"),
     Verdict.ASSUMED: (
-        "The tests themselves assume fresh reads, ordered batches or single pages:",
+        "The tests themselves assume fresh reads, single pages, or complete and ordered batches:",
         "{} assumed by tests",
     ),
     Verdict.ACCEPTED: ("Accepted findings:", "{} accepted"),

@@ -20,6 +20,7 @@ _SIGNS: Final = {
     "conflict": re.compile(r"Transaction(Conflict|Cancel| cancel| is ongoing)"),
     "unprocessed": re.compile(r"unprocessed", re.IGNORECASE),
 }
+_RETURNS_UNPROCESSED: Final = re.compile(r"^ *return\b(.*[(\[{,]\n)*.*unprocessed", re.IGNORECASE | re.MULTILINE)
 _SERVER_ERROR: Final = re.compile(r"\b50[0-4]\b|INTERNAL_SERVER_ERROR|SERVICE_UNAVAILABLE")
 
 
@@ -48,6 +49,8 @@ def judge(run: Run, *, call_wrote: bool = False) -> Finding | None:
     if logged is not None:
         return Finding(logged.problem, hit.fault, logged.request, symptom=failure.summary)
     is_harmless = hit.fault in (*STALE, "reorder") and not (call_wrote or failure.is_crash or run.call_writes(at))
+    if hit.fault == "unprocessed":
+        is_harmless = _returns_unprocessed(run, hit)
     if hit.fault == "short-page":
         # The application has given the test a token for the next page, which the test has not expected.
         is_harmless = _is_last_page(hit, _start_keys(run)) and run.paging(hit) == "passes on"
@@ -88,7 +91,8 @@ def logged_findings(run: Run) -> Iterator[Finding]:
         elif hit.fault == "unprocessed" and any(
             last.get((hit.is_write, item), at) <= at for item in identities(hit.unprocessed)
         ):
-            yield Finding(Problem.NOT_RESENT, hit.fault, hit)
+            if not _returns_unprocessed(run, hit):
+                yield Finding(Problem.NOT_RESENT, hit.fault, hit)
         elif hit.fault == "short-page" and _is_last_page(hit, continued):
             # A loop may stop once it has enough items, but not because a page is empty.
             if (paging := run.paging(hit)) == "ignores" or (paging == "loops" and not hit.items_returned):
@@ -97,6 +101,11 @@ def logged_findings(run: Run) -> Iterator[Finding]:
             yield Finding(Problem.APPLIED_TWICE, hit.fault, write)
         elif hit.fault == "duplicate" and hit.outcome != "ok":
             yield Finding(Problem.REFUSED_DUPLICATE, hit.fault, hit)
+
+
+def _returns_unprocessed(run: Run, batch: Request) -> bool:
+    """Whether the function that the test has called gives it the unprocessed entries, as a client library does."""
+    return run.origin(batch).step is not None and any(map(_RETURNS_UNPROCESSED.search, run.sources(batch)[-1:]))
 
 
 def _start_keys(run: Run) -> set[str]:

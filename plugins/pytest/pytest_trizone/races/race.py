@@ -34,7 +34,8 @@ async def race(
     experiment = Experiment(control, client_for, blocks=blocks, limit_s=CALL_S_MAX)
     try:
         # Each order runs twice, which shows what differs anyway, such as ids.
-        serial = [[await _run_serially(experiment, functions, first) for _ in range(2)] for first in (0, 1)]
+        runs = [await _run_serially(experiment, functions, first) for first in (0, 0, 1, 1)]
+        serial = runs[:2], runs[2:]
         for order in _orders([traces[0][1] for traces in serial]):
             experiment.reset()
             calls = [experiment.start(function) for function in functions]

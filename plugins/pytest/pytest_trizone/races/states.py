@@ -133,4 +133,6 @@ def _text(attribute: Json) -> str:
         return "{" + ", ".join(f"{name}: {_text(member)}" for name, member in value.items()) + "}"
     if kind in ("L", "SS", "NS", "BS"):
         return "[" + ", ".join(_text(member if kind == "L" else {kind[0]: member}) for member in value) + "]"
-    return value if kind == "N" else "null" if kind == "NULL" else json.dumps(value, ensure_ascii=False, default=_base64)
+    return (
+        value if kind == "N" else "null" if kind == "NULL" else json.dumps(value, ensure_ascii=False, default=_base64)
+    )

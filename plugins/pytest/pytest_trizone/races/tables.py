@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator
 from contextvars import Context, ContextVar
 from typing import Any, Final
@@ -11,6 +12,7 @@ from ..request_log import Json
 from .states import ItemId, State, key_text
 
 ITEMS_MAX: Final = 10_000
+BATCH_MAX: Final = 25
 # True while the plugin sends requests of its own, which must neither be logged nor get faults.
 IS_INTERNAL: Final = ContextVar("trizone_is_internal", default=False)
 
@@ -47,12 +49,18 @@ class Tables:
 
     def restore(self, state: State) -> None:
         """Undo the changes of `state`, which must be the current one."""
+        writes: dict[tuple[str, str], list[Json]] = defaultdict(list)
         for item_id, item in state.changes.items():
             region, table, _ = item_id
             if item_id in self._saved:
-                self._send(region, "put_item", TableName=table, Item=self._saved[item_id])
+                writes[region, table].append({"PutRequest": {"Item": self._saved[item_id]}})
             elif item is not None:
-                self._send(region, "delete_item", TableName=table, Key=self._key_of(region, table, item))
+                writes[region, table].append({"DeleteRequest": {"Key": self._key_of(region, table, item)}})
+        for (region, table), left in writes.items():
+            # DynamoDB raises an error if it can process none of the entries.
+            while left:
+                response = self._send(region, "batch_write_item", RequestItems={table: left[:BATCH_MAX]})
+                left[:BATCH_MAX] = response["UnprocessedItems"].get(table, [])
 
     def _scan(self, region: str, table: str, items_max: int) -> dict[ItemId, Json]:
         items: dict[ItemId, Json] = {}
