@@ -332,6 +332,7 @@ FILTERED = {"limit": 5, "expressions": {"filter": "a", "key_condition": "id = :i
         pytest.param({"operation": "Scan"}, "", [Verdict.ADVICE], id="unknown source"),
         pytest.param({"operation": "Scan"}, "return page['LastEvaluatedKey']", [], id="pages are handled"),
         pytest.param({"last_key": {"id": 1}}, "query()", [], id="one item"),
+        pytest.param({"items_read": 1, "limit": 1}, "query()", [], id="one item, and no token"),
         pytest.param({"items_read": 0}, "query()", [], id="no item"),
     ],
 )

@@ -60,7 +60,8 @@ def _problem_of_read(run: Run, read: Request) -> Problem | None:
 def _may_have_more(read: Request) -> bool:
     """Whether a read can cover several items, which a Query that fixes the whole primary key does not."""
     if not isinstance(read.last_key, dict):
-        return read.operation == "Scan" or read.items_read > 0
+        # Any other Query that reaches its Limit has a LastEvaluatedKey.
+        return read.operation == "Scan" or 0 < read.items_read < (read.limit or 0)
     return not read.last_key.keys() <= set(
         re.findall(r"([^\s(]+) *(?:=|EQ\b)", read.expressions.get("key_condition", ""))
     )
