@@ -9,6 +9,8 @@ from typing import Any
 
 import pytest
 import pytest_trizone
+from pytest_trizone.explore.hooks import hooks_for
+from pytest_trizone.hooks import Hooks
 from pytest_trizone.options import Seed, add_options, read_options, seed_of
 from syntax_trees import parse_source
 
@@ -121,6 +123,21 @@ def test_overlapping_faults_add_up_in_their_own_cluster() -> None:
 def test_a_delay_must_be_a_number_of_seconds(seconds: object) -> None:
     with pytest.raises(CommandError, match="seconds must be a number"):
         delay_ms_of(seconds)
+
+
+@pytest.mark.parametrize("error", [ValueError, pytest.UsageError])
+@pytest.mark.parametrize(
+    ("read", "option"),
+    [(lambda one: read_options(one, {}), "seed"), (Hooks, "autouse"), (lambda one: hooks_for(one, None), "repeats")],
+)
+def test_an_invalid_value_is_reported_with_its_option_whatever_pytest_raises(read, option, error):
+    def getini(name):
+        if name == f"trizone_{option}":
+            raise error("invalid")
+
+    flags = SimpleNamespace(trizone_replay=None, trizone_budget=None)
+    with pytest.raises((testing.TrizoneError, pytest.UsageError), match=f"^trizone_{option}: invalid"):
+        read(SimpleNamespace(getini=getini, option=flags))
 
 
 def test_the_plugin_has_the_syntax_of_python_3_10():

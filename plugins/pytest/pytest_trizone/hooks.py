@@ -28,7 +28,7 @@ class Hooks:
     def __init__(self, config: pytest.Config, *, is_autouse: bool = False) -> None:
         try:
             self._is_autouse = bool(config.getini("trizone_autouse")) or is_autouse
-        except (TypeError, ValueError) as error:
+        except (TypeError, ValueError, pytest.UsageError) as error:
             raise pytest.UsageError(f"trizone_autouse: {error}") from None
         self._config = config
         self._wanted: dict[object, set[object]] | None = None

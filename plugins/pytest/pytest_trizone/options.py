@@ -92,7 +92,7 @@ def read_options(config: pytest.Config, environment: Mapping[str, str]) -> Optio
     ):
         try:
             values[name] = config.getini(f"trizone_{name}")
-        except (TypeError, ValueError) as error:
+        except (TypeError, ValueError, pytest.UsageError) as error:
             raise InvalidUsage(f"trizone_{name}: {error}") from None
     regions = tuple(name for word in values["regions"] for name in word.split(",") if name)
     inherited = environment.get("AWS_REGION") or environment.get("AWS_DEFAULT_REGION") or DEFAULT_REGION

@@ -281,7 +281,7 @@ def hooks_for(config: pytest.Config, lifecycle: Lifecycle) -> Replay | Explorer:
         raise pytest.UsageError("--trizone-budget must be a positive number of seconds")
     try:
         config.getini("trizone_repeats")
-    except ValueError as error:
+    except (TypeError, ValueError, pytest.UsageError) as error:
         raise pytest.UsageError(f"trizone_repeats: {error}") from None
     try:
         return Explorer(config, lifecycle) if token is None else Replay(lifecycle, Injection.parse(token))
