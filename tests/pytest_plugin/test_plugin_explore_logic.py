@@ -699,6 +699,12 @@ def test_the_source_of_a_function_ends_before_its_neighbor(tmp_path):
     assert [function_source(tmp_path, line) for line in ("a.js:99 in all", "b.js:1 in all", "")] == ["", "", ""]
 
 
+def test_the_source_of_a_function_does_not_begin_at_a_mention_of_its_name(tmp_path):
+    text = 'def put():\n    """Use put_item."""\n    with client:\n        send()\n    return rest\n'
+    (tmp_path / "a.py").write_text(text)
+    assert function_source(tmp_path, "a.py:4 in put") == text
+
+
 # --- Commands
 
 

@@ -128,7 +128,7 @@ def test_a_delay_must_be_a_number_of_seconds(seconds: object) -> None:
 @pytest.mark.parametrize("error", [ValueError, pytest.UsageError])
 @pytest.mark.parametrize(
     ("read", "option"),
-    [(lambda one: read_options(one, {}), "seed"), (Hooks, "autouse"), (lambda one: hooks_for(one, None), "repeats")],
+    [(lambda one: read_options(one, {}), "dax"), (Hooks, "autouse"), (lambda one: hooks_for(one, None), "repeats")],
 )
 def test_an_invalid_value_is_reported_with_its_option_whatever_pytest_raises(read, option, error):
     def getini(name):

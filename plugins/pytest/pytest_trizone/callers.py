@@ -99,7 +99,9 @@ def function_source(root: Path, caller: str) -> str:
         return ""
     lines, number = linecache.getlines(str(root / match[1])), int(match[2]) - 1
     depths = [len(line) - len(line.lstrip()) if line.strip() else sys.maxsize for line in lines]
-    heads = (at for at in range(min(number, len(lines) - 1), -1, -1) if match[3] in lines[at])
+    # A docstring or a comment may mention the name too.
+    head = f"def {match[3]}" if match[1].endswith(".py") and match[3].isidentifier() else match[3]
+    heads = (at for at in range(min(number, len(lines) - 1), -1, -1) if head in lines[at])
     if number >= len(lines) or (start := next((at for at in heads if depths[at] < depths[number]), None)) is None:
         return ""
     end = next((at for at in range(number, len(lines)) if depths[at] <= depths[start]), len(lines))
