@@ -17,7 +17,7 @@ from typing import Any, Final
 import pytest
 
 from .lifecycle import Lifecycle
-from .options import Seed, read_options, seed_of
+from .options import Seed, read_ini, read_options, seed_of
 from .scopes import WideFixture
 
 FIXTURE: Final = "trizone_cluster"
@@ -26,10 +26,7 @@ _PACKAGE_SET_UP: Final = re.compile(rb"\b(setup_module|setUpModule|teardown_modu
 
 class Hooks:
     def __init__(self, config: pytest.Config, *, is_autouse: bool = False) -> None:
-        try:
-            self._is_autouse = bool(config.getini("trizone_autouse")) or is_autouse
-        except (TypeError, ValueError, pytest.UsageError) as error:
-            raise pytest.UsageError(f"trizone_autouse: {error}") from None
+        self._is_autouse = bool(read_ini(config, "trizone_autouse", pytest.UsageError)) or is_autouse
         self._config = config
         self._wanted: dict[object, set[object]] | None = None
         self.lifecycle = Lifecycle(partial(read_options, config, os.environ), config.rootpath)

@@ -75,6 +75,14 @@ def add_flags(parser: pytest.Parser) -> None:
     add("--trizone-replay", metavar="TOKEN", help="run the selected tests with the fault of a finding")
 
 
+def read_ini(config: pytest.Config, name: str, error_type: type[Exception] = InvalidUsage) -> Any:
+    """Return the value of an option. Raises `error_type` with the option's name, which pytest's own error lacks."""
+    try:
+        return config.getini(name)
+    except (TypeError, ValueError, pytest.UsageError) as error:
+        raise error_type(f"{name}: {error}") from None
+
+
 def read_options(config: pytest.Config, environment: Mapping[str, str]) -> Options:
     """The options of this pytest run. Raises InvalidUsage."""
     values: dict[str, Any] = {}
@@ -90,10 +98,7 @@ def read_options(config: pytest.Config, environment: Mapping[str, str]) -> Optio
         "connect",
         "connect_endpoints",
     ):
-        try:
-            values[name] = config.getini(f"trizone_{name}")
-        except (TypeError, ValueError, pytest.UsageError) as error:
-            raise InvalidUsage(f"trizone_{name}: {error}") from None
+        values[name] = read_ini(config, f"trizone_{name}")
     regions = tuple(name for word in values["regions"] for name in word.split(",") if name)
     inherited = environment.get("AWS_REGION") or environment.get("AWS_DEFAULT_REGION") or DEFAULT_REGION
     region = values["region"] or (regions[0] if regions else inherited)

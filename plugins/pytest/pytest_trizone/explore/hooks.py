@@ -23,6 +23,7 @@ from _pytest.main import pytest_runtestloop as run_suite
 from ..errors import InvalidUsage
 from ..hooks import add_last_requests
 from ..lifecycle import Lifecycle
+from ..options import read_ini
 from ..races.race import CALL_S_MAX
 from .advice import results_without_faults
 from .findings import Finding, Verdict, labelled
@@ -279,10 +280,7 @@ def hooks_for(config: pytest.Config, lifecycle: Lifecycle) -> Replay | Explorer:
     token, budget_s = config.option.trizone_replay, config.option.trizone_budget
     if budget_s is not None and not budget_s > 0:
         raise pytest.UsageError("--trizone-budget must be a positive number of seconds")
-    try:
-        config.getini("trizone_repeats")
-    except (TypeError, ValueError, pytest.UsageError) as error:
-        raise pytest.UsageError(f"trizone_repeats: {error}") from None
+    read_ini(config, "trizone_repeats", pytest.UsageError)
     try:
         return Explorer(config, lifecycle) if token is None else Replay(lifecycle, Injection.parse(token))
     except ValueError as error:

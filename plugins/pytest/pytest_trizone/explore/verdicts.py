@@ -39,11 +39,11 @@ def judge(run: Run, *, call_wrote: bool = False) -> Finding | None:
     # Wrapping a server error in another error is fine, but turning a conflict into, say, "sold out" is a bug.
     text = failure.detail + (failure.cause if hit.fault == "lost-response" else "")
     is_passed_on = hit.fault in _SIGNS and bool(_SIGNS[hit.fault].search(text)) and not failure.is_crash
-    # An application that raises an error for unprocessed entries has not lost them silently.
     if hit.fault == "conflict" and not _is_mistaken(run, hit, failure):
         is_passed_on = True
     if logged is not None and logged.problem is Problem.FAILED_OWN_CONDITION and _is_callers_condition(run, hit, text):
         is_passed_on, logged = True, None
+    # An application that raises an error for unprocessed entries has not lost them silently.
     if is_passed_on and (logged is None or hit.fault == "unprocessed"):
         return Finding(Problem.FAILED, hit.fault, hit, Verdict.NOT_HANDLED, failure.summary)
     if logged is not None:
