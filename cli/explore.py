@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import shlex
 import sys
+from collections.abc import Mapping
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Final
 
 import typer
 from pytest_trizone.errors import InvalidUsage
 from pytest_trizone.explore.findings import Verdict
-from pytest_trizone.explore.planning import KINDS
+from pytest_trizone.explore.planning import KINDS, REPEAT
 from pytest_trizone.explore.report import ACCEPTED_FILE, Report, read_accepted, require_writable
 from pytest_trizone.explore.runs import Run
 
@@ -19,6 +21,7 @@ from cli.console import note, say
 from cli.run import cluster_for_command
 from cli.start_options import (
     AccountOption,
+    OtherServicesOption,
     PartitionsOption,
     RegionsOption,
     SeedOption,
@@ -28,8 +31,9 @@ from cli.start_options import (
     TemporarySecureOption,
 )
 from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError, unknown_choice
-from local.explore.running import Session, run_of, run_quietly
+from local.explore.running import QuietCommand, Session, run_of
 from local.explore.search import DEFAULT_KINDS, OutOfTime, Search, Sweep
+from local.explore.suites import JavaScriptSuite
 from local.start.options import FREE_PORT, StartOptions
 from local.temporary.command import require_program
 from runtime.clock import SystemClock
@@ -40,6 +44,9 @@ from runtime.texts import printable
 TIME_LIMIT_FACTOR: Final = 5
 TIME_LIMIT_MARGIN_S: Final = 60.0
 OUTPUT_LINES_SHOWN: Final = 30
+# Without a terminal, the progress of a suite is printed this often.
+PROGRESS_INTERVAL_S: Final = 5.0
+_KINDS: Final = (*KINDS, REPEAT)
 
 
 def explore(
@@ -53,9 +60,10 @@ def explore(
     account_id: AccountOption = None,
     regions: RegionsOption = None,
     secure: TemporarySecureOption = False,
+    other_services: OtherServicesOption = None,
     fault: Annotated[
         list[str] | None,
-        typer.Option(metavar="KIND", help="Fault to try (default: all but stale reads). Can be repeated."),
+        typer.Option(metavar="KIND", help="Fault to try, or `repeat` for races and crashes. Can be repeated."),
     ] = None,
     budget: Annotated[
         float | None, typer.Option(metavar="SECONDS", min=0.001, help="Start no further rerun after this time.")
@@ -69,14 +77,15 @@ def explore(
     """Rerun a test command with DynamoDB faults, and report the requests that cannot handle them.
 
     The command gets a temporary cluster, as with `trizone run`, and must pass without faults.
-    The exit status is 1 if there are findings. For pytest, `pytest --trizone-explore` is more precise.
+    A vitest or jest suite that uses trizone-test is explored test by test. For pytest, use `pytest --trizone-explore`.
+    The exit status is 1 if there are findings.
 
     Example: trizone explore -- npm test
     Example: trizone explore --seed template.yaml -- go test -count=1 ./...
     """
     require_program(command[0])
-    if unknown := [kind for kind in fault or () if kind not in KINDS]:
-        raise unknown_choice(f"cannot explore the fault {unknown[0]!r}", unknown[0], KINDS)
+    if unknown := [kind for kind in fault or () if kind not in _KINDS]:
+        raise unknown_choice(f"cannot explore the fault {unknown[0]!r}", unknown[0], _KINDS)
     options = StartOptions(
         config=config,
         http_port=http_port,
@@ -92,24 +101,32 @@ def explore(
         for file in filter(None, (json_file, junit)):
             require_writable(file)
         with (
-            cluster_for_command(options, context, FREE_PORT) as (cluster, environment),
+            cluster_for_command(options, context, FREE_PORT, other_services) as (cluster, environment),
             closing(Session(environment)) as session,
             cluster.stops.interrupting(),
         ):
             runs = _Runs(session, command, cluster.folder.path.parent, budget)
-            search = Search(report, runs.rerun, lambda sweep: _replay_command(options, sweep, command))
-            first = runs.first()
-            try:
-                search.explore(first, list(dict.fromkeys(fault or DEFAULT_KINDS)), _show_progress)
-            finally:
-                _show_progress("")
-                report.seconds = round(runs.seconds, 3)
-                report.leave_out("requests of one run that the log could not show", session.dropped)
-                say("\n".join(report.lines()))
-                report.write(json_file, junit)
+            replay = partial(_replay_command, options, other_services, command)
+            with closing(JavaScriptSuite(report, runs.start, replay)) as suite:
+                first = runs.first(suite, report)
+                try:
+                    if report.tests is None:
+                        kinds = list(dict.fromkeys(fault or DEFAULT_KINDS))
+                        report.leave_out("repeated calls, which need trizone-test or pytest", int(REPEAT in kinds))
+                        Search(report, runs.rerun, replay).explore(first, kinds, runs.progress.show)
+                        report.leave_out("requests of one run that the log could not show", session.dropped)
+                    else:
+                        suite.explore(
+                            fault or _KINDS, runs.limit_s, runs.has_time if budget else None, runs.progress.update
+                        )
+                finally:
+                    runs.progress.show("")
+                    report.seconds = round(runs.seconds, 3)
+                    say("\n".join(report.lines()))
+                    report.write(json_file, junit)
     except InvalidUsage as error:
         raise CommandError(str(error), hint="correct the file or its path", exit_code=EXIT_USAGE) from error
-    raise typer.Exit(EXIT_FAILED if report.of(Verdict.FINDING) else 0)
+    raise typer.Exit(EXIT_FAILED if report.of(Verdict.FINDING) or first.failure else 0)
 
 
 class _Runs:
@@ -121,51 +138,70 @@ class _Runs:
         self._directory = directory
         self._budget_s = budget_s
         self._started_s = SystemClock.monotonic()
-        self._timeout_s: float | None = None
         self._usual_output = ""
+        self.limit_s = TIME_LIMIT_MARGIN_S
+        self.progress = _Progress()
 
     @property
     def seconds(self) -> float:
         """The time since the end of the first run, or since its start while it is running."""
         return SystemClock.monotonic() - self._started_s
 
-    def first(self) -> Run:
-        _show_progress("running the command without faults")
-        run, self._usual_output = self._run(None)
-        _show_progress("")
-        if run.failure is not None:
+    def has_time(self) -> bool:
+        return self._budget_s is None or self.seconds < self._budget_s
+
+    def start(self, variables: Mapping[str, str]) -> QuietCommand:
+        return QuietCommand(self._command, {**self._session.environment, **variables}, self._directory)
+
+    def first(self, suite: JavaScriptSuite, report: Report) -> Run:
+        """Afterwards, `report.tests` is None unless the command has reported tests to `suite`."""
+        self.progress.show("running the command without faults")
+        with self._session.recording(None) as requests:
+            failure, self._usual_output = suite.record(self.progress.update)
+        self.progress.show("")
+        if failure:
             note("\n".join(map(printable, self._usual_output.expandtabs().splitlines()[-OUTPUT_LINES_SHOWN:])))
-            raise CommandError(f"without any fault, {run.failure.summary}", hint="make it pass under `trizone run`")
-        if not run.requests:
+            if not report.tests:
+                raise CommandError(f"without any fault, {failure}", hint="make it pass under `trizone run`")
+            note(f"without any fault, {failure}; exploring the tests that have passed")
+        if not requests and report.tests is None:
             hint = "make it use the endpoint in AWS_ENDPOINT_URL, or pass its port as --http-port"
             raise CommandError("the command sent no request to the cluster", hint=hint)
-        self._timeout_s = TIME_LIMIT_FACTOR * self.seconds + TIME_LIMIT_MARGIN_S
+        self.limit_s += TIME_LIMIT_FACTOR * self.seconds
         self._started_s = SystemClock.monotonic()
-        return run
+        return run_of(requests, failure)
 
     def rerun(self, sweep: Sweep | None) -> Run:
-        if self._budget_s is not None and self.seconds >= self._budget_s:
+        if not self.has_time():
             raise OutOfTime
         self._session.reset()
-        return self._run(sweep)[0]
-
-    def _run(self, sweep: Sweep | None) -> tuple[Run, str]:
-        with self._session.recording(sweep) as requests:
-            failure, output = run_quietly(self._command, self._session.environment, self._directory, self._timeout_s)
-        return run_of(requests, failure, output, self._usual_output), output
+        with self._session.recording(sweep) as requests, closing(self.start({})) as command:
+            failure, output = command.wait(self.limit_s)
+        return run_of(requests, failure, output, self._usual_output)
 
 
-def _replay_command(options: StartOptions, sweep: Sweep, command: list[str]) -> str:
+class _Progress:
+    """A line on standard error. A terminal shows only the latest one."""
+
+    def __init__(self) -> None:
+        self._shown_s = 0.0
+
+    def show(self, line: str) -> None:
+        self._shown_s = SystemClock.monotonic()
+        LossyFile(sys.stderr).write(f"\r\x1b[K{line}" if sys.stderr.isatty() else line and f"{line}\n")
+
+    def update(self, line: str) -> None:
+        if sys.stderr.isatty() or SystemClock.monotonic() - self._shown_s >= PROGRESS_INTERVAL_S:
+            self.show(line)
+
+
+def _replay_command(options: StartOptions, other_services: str | None, command: list[str], token: object) -> str:
     values = (
         *(("--seed", path) for path in options.seeds),
         *(("--seed-parameter", pair) for pair in options.seed_parameters),
         *(("--config", options.config), ("--http-port", options.http_port), ("--partitions", options.partitions)),
-        *(("--account-id", options.account_id), ("--regions", options.regions), ("--replay", sweep)),
+        *(("--account-id", options.account_id), ("--regions", options.regions), ("--other-services", other_services)),
+        ("--replay", token),
     )
     words = [str(word) for pair in values if pair[1] for word in pair]
     return shlex.join(["trizone", "run", *words, *["--secure"] * bool(options.secure), "--", *command])
-
-
-def _show_progress(line: str) -> None:
-    if sys.stderr.isatty():
-        LossyFile(sys.stderr).write(f"\r\x1b[K{line}")

@@ -16,6 +16,7 @@ from cli.start_options import (
     AccountOption,
     ControlPortOption,
     DurabilityOption,
+    OtherServicesOption,
     PartitionsOption,
     RegionsOption,
     SeedOption,
@@ -31,7 +32,7 @@ from local.start.options import FREE_PORT, StartOptions
 from local.start.running import Running
 from local.temporary.cluster import temporary_cluster
 from local.temporary.command import require_program, run_command
-from local.temporary.environment import redirected
+from local.temporary.environment import redirected, with_other_services
 from runtime.logs import LossyFile
 
 
@@ -49,6 +50,7 @@ def run(
     regions: RegionsOption = None,
     secure: TemporarySecureOption = False,
     dax: TemporaryDaxOption = False,
+    other_services: OtherServicesOption = None,
     replay: Annotated[
         str | None, typer.Option(metavar="TOKEN", help="Inject the fault of a finding of `trizone explore`.")
     ] = None,
@@ -64,6 +66,7 @@ def run(
 
     Example: trizone run -- npm test
     Example: trizone run --seed template.yaml -- go test ./...
+    Example: trizone run --other-services http://localhost:4566 -- npm test
     Example: trizone run -- bash    try things out in a shell
     """
     require_program(command[0])
@@ -82,10 +85,10 @@ def run(
     run_it: Callable[..., int] = run_command
     if replay is not None:
         # This import is deferred, so that runs without --replay do not pay for it.
-        from local.explore.running import replaying
+        from local.explore.replays import replaying
 
         run_it = replaying(replay, _note)
-    with cluster_for_command(options, context, control_port) as (cluster, environment):
+    with cluster_for_command(options, context, control_port, other_services) as (cluster, environment):
         if not quiet:
             settings = cluster.folder.first_cluster().settings()
             console = console_link(cluster.folder.first_cluster(), is_terminal=sys.stderr.isatty())
@@ -96,7 +99,7 @@ def run(
 
 @contextmanager
 def cluster_for_command(
-    options: StartOptions, context: typer.Context, control_port: int
+    options: StartOptions, context: typer.Context, control_port: int, other_services: str | None
 ) -> Iterator[tuple[Running, dict[str, str]]]:
     """Start a temporary cluster with its control API, and yield it with the environment for a command."""
     # Copy the environment first, because libraries may add variables of their own.
@@ -107,7 +110,8 @@ def cluster_for_command(
     ):
         settings = cluster.folder.first_cluster().settings()
         variables, host = cluster.environment() | control_variables(cluster.folder), settings.routers[0].http_host
-        yield cluster, redirected(inherited, variables, host=host, keeps_region=not settings.regions.own)
+        environment = redirected(inherited, variables, host=host, keeps_region=not settings.regions.own)
+        yield cluster, with_other_services(environment, inherited, other_services) if other_services else environment
         _report_crashes(cluster)
         _report_policies(cluster)
 

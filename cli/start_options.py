@@ -2,13 +2,27 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from pathlib import Path
 from typing import Annotated
+from urllib.parse import urlsplit
 
 import typer
 
 from local.start.options import Durability
 
+
+def _checked_url(url: str | None) -> str | None:
+    with suppress(ValueError):
+        if url is None or ((parts := urlsplit(url)).scheme in ("http", "https") and parts.hostname and parts.port != 0):
+            return url
+    raise typer.BadParameter("expected a URL such as http://localhost:4566")
+
+
+OtherServicesOption = Annotated[
+    str | None,
+    typer.Option(metavar="URL", callback=_checked_url, help="Send AWS services other than DynamoDB to this emulator."),
+]
 TemporaryConfigOption = Annotated[
     Path | None, typer.Option("--config", help="Settings file (default: the built-in settings).")
 ]

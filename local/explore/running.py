@@ -6,31 +6,30 @@ import os
 import re
 import subprocess
 import tempfile
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager
-from functools import partial
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
 
-from pytest_trizone.callers import function_source
 from pytest_trizone.control import Control
 from pytest_trizone.errors import TrizoneError
-from pytest_trizone.explore.runs import Failure, Run
-from pytest_trizone.explore.verdicts import logged_findings
+from pytest_trizone.explore.runs import Failure, Run, first_line
 from pytest_trizone.request_log import Request, requests_in
+from pytest_trizone.sources import function_source
 
-from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError
+from local.base.errors import CommandError
 from local.base.processes import ProcessTable, identify
-from local.base.signals import StopRequests
 from local.control.access import URL_VARIABLE
 from local.data_dir.temporary import COMMAND, OWNER_VARIABLE, end_command, record_group
 from local.explore.search import Sweep
-from local.temporary.command import cannot_run, run_command
-from runtime.texts import printable
+from local.temporary.command import cannot_run
 
 OUTPUT_BYTES_KEPT: Final = 1 << 20
-_NODE_PRELOAD: Final = Path(__file__).with_name("callers.js")
+_NODE_PRELOAD: Final = Path(__file__).with_name("node") / "callers.js"
 _COLORS: Final = re.compile(r"\x1b\[[0-9;]*m")
+# Test runners also quote source code, which may name errors that have not occurred.
+_ERROR: Final = re.compile(r"(Error|Exception)\w*'?:|[Ee]rror:")
+_FAILED_TEST: Final = re.compile(r"\bFAIL|\bnot ok\b|[✕✖●]|\b[Ff]ail(ed|ure)\b")
 
 
 class Session:
@@ -78,69 +77,62 @@ class Session:
             raise CommandError(message, hint=hint or "check that the command does not stop the cluster") from error
 
 
-def replaying(token: str, note: Callable[[str], None]) -> Callable[..., int]:
-    """Return a replacement for `run_command` that injects the fault described by `token`. Raises CommandError.
+class QuietCommand:
+    """One run of a command whose output is kept from the terminal. Must be closed."""
 
-    Even if the command succeeds, the replacement fails when the request log shows a bug or no fault was injected.
-    """
-    try:
-        sweep = Sweep.parse(token)
-    except ValueError as error:
-        raise CommandError(f"--replay: {error}", hint="copy it from a finding", exit_code=EXIT_USAGE) from error
-
-    def run(command: Sequence[str], environment: Mapping[str, str], directory: Path, stops: StopRequests) -> int:
-        with closing(Session(environment)) as session, session.recording(sweep) as requests:
-            status = run_command(command, session.environment, directory, stops)
-        findings = {one.identity: one for one in logged_findings(run_of(requests))}
-        for finding in findings.values():
-            note(printable(finding.headline))
-        if not (is_injected := any(request.fault for request in requests)):
-            note(f"{sweep} was not injected: the command sent no such request; explore it again")
-        return status or (EXIT_FAILED if findings or not is_injected else 0)
-
-    return run
-
-
-def run_quietly(
-    command: Sequence[str], environment: Mapping[str, str], directory: Path, timeout_s: float | None
-) -> tuple[str, str]:
-    """Run the command and kill its leftover processes. Returns its failure ("" on success) and its last output.
-
-    `directory` is the temporary cluster's directory. Raises CommandError.
-    """
-    (directory / "run").mkdir()
-    with tempfile.TemporaryFile(dir=directory) as output:
+    def __init__(self, command: Sequence[str], environment: Mapping[str, str], directory: Path) -> None:
+        """`directory` is the temporary cluster's directory. Raises CommandError."""
+        self._directory = directory
+        self._output = tempfile.TemporaryFile(dir=directory)  # noqa: SIM115
         try:
-            child = subprocess.Popen(
+            self._child = subprocess.Popen(
                 command,
                 env={**environment, OWNER_VARIABLE: str(directory)},
                 stdin=subprocess.DEVNULL,
-                stdout=output,
-                stderr=output,
+                stdout=self._output,
+                stderr=self._output,
                 start_new_session=True,
             )
         except OSError as error:
+            self._output.close()
             raise cannot_run(command[0], error) from error
+        (directory / "run").mkdir()
+        if record := identify(COMMAND, self._child.pid):
+            ProcessTable(directory / "run").add(record)
+
+    def is_running(self) -> bool:
+        return self._child.poll() is None
+
+    def wait(self, timeout_s: float | None) -> tuple[str, str]:
+        """Return how the command has failed ("" on success), and its last output."""
         try:
-            if record := identify(COMMAND, child.pid):
-                ProcessTable(directory / "run").add(record)
-            status = child.wait(timeout_s)
+            status = self._child.wait(timeout_s)
             failure = f"the command exited with status {status}" if status else ""
         except subprocess.TimeoutExpired:
             failure = f"the command did not finish within {timeout_s:.0f} s"
-        finally:
-            record_group(child.pid, directory)
-            end_command(directory)
-            child.poll()
-        output.seek(max(0, output.tell() - OUTPUT_BYTES_KEPT))
-        return failure, _COLORS.sub("", output.read().decode(errors="replace"))
+        start = max(0, os.fstat(self._output.fileno()).st_size - OUTPUT_BYTES_KEPT)
+        output = os.pread(self._output.fileno(), OUTPUT_BYTES_KEPT, start)
+        return failure, _COLORS.sub("", output.decode(errors="replace"))
+
+    def close(self) -> None:
+        """End the command and its leftover processes."""
+        record_group(self._child.pid, self._directory)
+        end_command(self._directory)
+        self._child.poll()
+        self._output.close()
+
+
+def source_of(line: str) -> str:
+    return function_source(Path.cwd(), line)
 
 
 def run_of(requests: list[Request], failure: str = "", output: str = "", usual_output: str = "") -> Run:
-    """Build a Run. Only output that the fault-free run did not print counts as evidence of an injected error."""
+    """Build a Run. Only output that the fault-free run did not print is quoted, or counts as an injected error."""
     usual = set(re.sub(r"[\d.]+", "", usual_output).splitlines())
-    new = [line for line in output.splitlines() if re.sub(r"[\d.]+", "", line) not in usual]
-    # Test runners also quote source code, which may name errors that have not occurred.
-    errors = [line for line in new if re.search(r"(Error|Exception)\w*'?:|[Ee]rror:", line)]
-    source_of = partial(function_source, Path.cwd())
-    return Run(requests, Failure(failure, "\n".join(errors)) if failure else None, source_of=source_of)
+    new = [line for line in output.splitlines() if line.strip() and re.sub(r"[\d.]+", "", line) not in usual]
+    errors, tests = list(filter(_ERROR.search, new)), list(filter(_FAILED_TEST.search, new))
+    # A runner's count of failures comes before or after their names, so prefer a line that is more than that.
+    tests.sort(key=lambda line: not re.search(r"^\W*(FAIL|not ok)\b.*\w.*[ :]|[✕✖●]", line))
+    quoted = dict.fromkeys(" ".join(line.split()) for line in (*tests[:1], *errors[:1]) or new[-1:])
+    summary = ": ".join([failure, *map(first_line, quoted)])
+    return Run(requests, Failure(summary, "\n".join(errors)) if failure else None, source_of=source_of)

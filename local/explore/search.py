@@ -1,26 +1,32 @@
-"""Reruns a command once for each kind of fault. If a run goes wrong, bisection finds the request shape that caused it.
+"""Reruns a command once for each kind of fault. Afterwards, bisection finds the request shapes that made runs fail.
 
-Invariant: a finding is reported only if it occurred in two runs, one of which used the finding's replay token. If the
-only evidence is that the command failed, the command must also pass another run without faults.
+Invariant: a finding that the request log does not prove has occurred in two runs with its replay token. If the only
+evidence is that the command failed, the command has also passed another run without faults.
 """
 
 from __future__ import annotations
 
 import re
+from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from pytest_trizone.explore.advice import results_without_faults
-from pytest_trizone.explore.findings import Finding, Verdict
+from pytest_trizone.explore.findings import Finding, Problem, Verdict
 from pytest_trizone.explore.planning import KINDS, STALE, Plan
-from pytest_trizone.explore.report import Report
+from pytest_trizone.explore.report import OUT_OF_TIME, Report
 from pytest_trizone.explore.runs import Run
-from pytest_trizone.explore.verdicts import judge, logged_findings
+from pytest_trizone.explore.verdicts import is_proven, judge, logged_findings
 
 # Stale reads are left out, because they would also hit the test's own reads and make its assertions fail.
 DEFAULT_KINDS: Final = tuple(kind for kind in KINDS if kind not in STALE)
 RULE_S: Final = 86_400
+_TIMEOUT: Final = re.compile(r"timed out|time-?out (of|exceeded)|deadline exceeded", re.IGNORECASE)
+# Why a sweep is waiting, in the words of the summary
+NOT_TRIED: Final = "on which {} was not tried"
+NOT_LOCATED: Final = "among which {} may make the command fail"
+NOT_CONFIRMED: Final = "on which {} went wrong once, without a second run to confirm it"
 
 
 class OutOfTime(Exception):
@@ -61,6 +67,7 @@ class Search:
         self._report = report
         self._run = rerun
         self._replay = replay
+        self._results: dict[Sweep, Finding] = {}
 
     def explore(self, first: Run, kinds: Sequence[str], show: Callable[[str], None]) -> None:
         """Run the command with each kind of fault. `first` is a run that passed without faults."""
@@ -72,51 +79,66 @@ class Search:
             report.add(replace(result, verdict=Verdict.ADVICE))
         planned = [(trial.injection.kind, trial.request.shape) for trials in plan.rounds() for trial in trials]
         sweeps = [Sweep(kind, tuple(dict.fromkeys(shape for one, shape in planned if one == kind))) for kind in kinds]
-        sweeps, done = [sweep for sweep in sweeps if sweep.shapes], 0
+        # A run's follow-ups join the end of the queue, so every kind is tried before any is bisected.
+        queue = deque((sweep, NOT_TRIED) for sweep in sweeps if sweep.shapes)
         try:
-            for sweep in sweeps:
-                show(report.progress(done, len(sweeps)))
-                self._search(sweep, is_repeat=False)
-                done += 1
+            while queue:
+                sweep, state = queue[0]
+                show(f"run {report.reruns + 1}: {sweep.kind}, with {len(queue) - 1} more waiting; {report.count()}")
+                queue.extend(self._try(sweep, is_repeat=state == NOT_CONFIRMED))
+                queue.popleft()
         except OutOfTime:
             pass
         finally:
-            report.leave_out("kinds of fault after the end of the budget or an interruption", len(sweeps) - done)
+            for sweep, state in queue:
+                report.leave_out(f"kinds of request {state.format(sweep.kind)}, {OUT_OF_TIME}", len(sweep.shapes))
 
-    def _search(self, sweep: Sweep, *, is_repeat: bool) -> None:
-        """Inject the sweep's fault, and bisect its request shapes to find those on which the fault exposes a bug.
+    def _try(self, sweep: Sweep, *, is_repeat: bool) -> list[tuple[Sweep, str]]:
+        """Inject the sweep's fault, report what the run proves, and return the sweeps that must follow.
 
-        `is_repeat` means that the sweep has a single shape, for which an earlier run already logged a bug.
+        `is_repeat` means that the sweep has a single shape, with which the previous run went wrong.
         """
         run = self._rerun(sweep)
-        if len(sweep.shapes) == 1:
-            self._conclude(sweep, run, is_repeat=is_repeat)
-            return
-        suspects = {finding.request.shape for finding in logged_findings(run)}.intersection(sweep.shapes)
-        others = tuple(shape for shape in sweep.shapes if shape not in suspects)
-        parts: list[tuple[str, ...]] = [(shape,) for shape in sweep.shapes if shape in suspects]
-        if run.failure is not None or (not suspects and next(logged_findings(run), None)):
-            parts += [others] if suspects else [others[: len(others) // 2], others[len(others) // 2 :]]
-        for part in filter(None, parts):
-            self._search(Sweep(sweep.kind, part), is_repeat=part[0] in suspects)
-
-    def _conclude(self, sweep: Sweep, run: Run, *, is_repeat: bool) -> None:
         if (result := judge(run)) is None:
-            return
-        result, doubt = replace(result, replay=self._replay(sweep)), ""
-        if result.verdict is Verdict.FINDING:
-            is_logged = any(logged_findings(run))
-            if not (is_repeat and is_logged) and judge(self._rerun(sweep)) is None:
-                doubt = "had two different results with this fault"
-            elif not is_logged and (failure := self._rerun(None).failure):
-                doubt = f"also failed without the fault: {failure.summary}"
-        if doubt:
-            self._report.add(replace(result, verdict=Verdict.FLAKY, symptom=doubt))
-            return
-        # Several source lines may send requests of the same shape, so report each of them.
-        others: list[Finding] = list(logged_findings(run)) if result.verdict is Verdict.FINDING else []
-        for finding in (result, *others):
-            self._report.add(replace(finding, symptom=result.symptom, replay=result.replay))
+            if is_repeat:
+                self._add_flaky(sweep, "had two different results with this fault")
+            return []
+        logged = list(logged_findings(run))
+        # An application that raises an error for unprocessed entries has not lost them, but which request was it?
+        proven = [one for one in logged if is_proven(one) and result.verdict is Verdict.FINDING]
+        for finding in proven:
+            symptom = result.symptom if len({one.request.shape for one in logged}) == 1 else ""
+            replay = self._replay(Sweep(sweep.kind, (finding.request.shape,)))
+            self._report.add(replace(finding, symptom=symptom, replay=replay))
+        others = tuple(shape for shape in sweep.shapes if shape not in {one.request.shape for one in proven})
+        if not others or (run.failure is None and logged == proven):
+            return []
+        if len(sweep.shapes) == 1:
+            return self._conclude(sweep, run, result, is_repeat=is_repeat)
+        suspects = dict.fromkeys(one.request.shape for one in logged if one.request.shape in others)
+        rest = tuple(shape for shape in others if shape not in suspects)
+        parts = [rest] if proven or suspects else [rest[: len(rest) // 2], rest[len(rest) // 2 :]]
+        return [(Sweep(sweep.kind, part), NOT_LOCATED) for part in [*((one,) for one in suspects), *parts] if part]
+
+    def _conclude(self, sweep: Sweep, run: Run, result: Finding, *, is_repeat: bool) -> list[tuple[Sweep, str]]:
+        """Report what a fault on a single shape has shown, or return the sweep that must confirm it."""
+        result = self._results[sweep] = replace(result, replay=self._replay(sweep))
+        if result.verdict is not Verdict.FINDING:
+            self._report.add(result)
+        elif result.problem is Problem.FAILED and len(run.injections) > 1 and _TIMEOUT.search(result.symptom):
+            self._report.leave_out(f"kinds of request on which {sweep.kind} was so frequent that a test timed out")
+        elif not is_repeat:
+            return [(sweep, NOT_CONFIRMED)]
+        elif result.problem is Problem.FAILED and (failure := self._rerun(None).failure):
+            self._add_flaky(sweep, f"also failed without the fault: {failure.summary}")
+        else:
+            # Several source lines may send requests of the same shape, so report each of them.
+            for finding in (result, *logged_findings(run)):
+                self._report.add(replace(finding, symptom=result.symptom, replay=result.replay))
+        return []
+
+    def _add_flaky(self, sweep: Sweep, symptom: str) -> None:
+        self._report.add(replace(self._results[sweep], verdict=Verdict.FLAKY, symptom=symptom))
 
     def _rerun(self, sweep: Sweep | None) -> Run:
         run = self._run(sweep)

@@ -181,6 +181,8 @@ export interface Cluster {
   repair(): Promise<void>;
   /** Deletes all tables, and loads this seed or else the configured one. */
   reset(seed?: string | string[], parameters?: Record<string, string>): Promise<void>;
+  /** Keeps `trizone explore` from repeating the calls of the running test. Call it in a test or in `beforeEach`. */
+  noRepeats(): void;
   knowsKey(accessKey: string, token?: string): Promise<boolean>;
 }
 

@@ -91,6 +91,7 @@ const cluster = {
   heal: async () => void (await call("heal")),
   repair: async () => void (await call("repair")),
   reset: async (seed, parameters) => session().reset(seed, parameters),
+  noRepeats: () => Reflect.get(globalThis, Symbol.for("trizone-test/explorer"))?.noRepeats(),
   knowsKey: async (accessKey, token) => (await call("knows_key", { access_key: accessKey, token })).known,
 };
 

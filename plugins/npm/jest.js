@@ -3,6 +3,7 @@
 
 const node = require("jest-environment-node");
 const { version } = require("jest-environment-node/package.json");
+const { withExploration } = require("./lib/exploring.js");
 const { settingsOf } = require("./lib/options.js");
 const { Server } = require("./lib/server.js");
 const { Session } = require("./lib/session.js");
@@ -13,7 +14,7 @@ const INHERITED = ["customExportConditions", "globalsCleanup", "html", "url", "u
 const server = new Server();
 
 /** @param {new (config: any, context: any) => any} Base */
-const withTrizone = (Base) =>
+const withSession = (Base) =>
   class extends Base {
     /** @type {InstanceType<typeof Session> | undefined} */
     #session;
@@ -63,5 +64,8 @@ const withTrizone = (Base) =>
       }
     }
   };
+
+/** @param {new (config: any, context: any) => any} Base */
+const withTrizone = (Base) => withExploration(withSession(Base));
 
 module.exports = Object.assign(withTrizone(node.TestEnvironment ?? node), { withTrizone });

@@ -14,7 +14,8 @@ from wire.http_client import HttpClient, HttpError, Response
 
 RESPONSE_BYTES_MAX: Final = 6 * 1024 * 1024
 CONNECT_S_MAX: Final = 5.0
-JSON_HEADERS: Final = {"Content-Type": "application/json"}
+# Exploration recognizes a delivery to a server in the test's own process by its user agent.
+JSON_HEADERS: Final = {"Content-Type": "application/json", "User-Agent": "trizone-trigger"}
 
 
 class Endpoint:

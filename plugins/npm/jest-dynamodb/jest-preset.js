@@ -3,5 +3,5 @@
 module.exports = {
   globalSetup: require.resolve("./setup.js"),
   globalTeardown: require.resolve("./teardown.js"),
-  testEnvironment: "node",
+  testEnvironment: process.env.TRIZONE_EXPLORER ? require.resolve("./environment.js") : "node",
 };

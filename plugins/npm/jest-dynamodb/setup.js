@@ -12,10 +12,12 @@ const server = new Server();
 const packageRoot = (from) =>
   existsSync(path.join(from, "package.json")) || from === path.dirname(from) ? from : packageRoot(path.dirname(from));
 
-module.exports = async () => {
+/** @param {unknown} _ @param {{ testEnvironment: string }} project */
+module.exports = async (_, project) => {
   const root = packageRoot(process.cwd());
   const file = require.resolve(path.resolve(root, process.env.JEST_DYNAMODB_CONFIG || "jest-dynamodb-config.js"));
-  const settings = settingsOf(presetOptions({ seed: file }), root, process.env);
+  const reportsTests = project.testEnvironment === require.resolve("./environment.js");
+  const settings = settingsOf(presetOptions({ seed: file }, reportsTests), root, process.env);
   const session = new Session(settings, server.address.bind(server), [process.env]);
   const { port = 8000, hostname, options = [] } = (await session.evaluate(file)).config;
   const ignored = [options].flat().filter((option) => !/^-(sharedDb|inMemory|disableTelemetry)$/.test(option));

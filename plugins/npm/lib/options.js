@@ -55,7 +55,9 @@ function checkOptions(options) {
 function settingsOf(options, root, env) {
   checkOptions(options);
   const { seed, seedParameters, partitions, durability, dax, secure, config, reset = "test" } = options;
-  const connect = options.connect ?? env.TRIZONE_CONNECT;
+  // The cluster of `trizone explore` cannot have these options.
+  const needsOwn = env.TRIZONE_EXPLORER && (config || dax || durability);
+  const connect = options.connect ?? (needsOwn ? undefined : env.TRIZONE_CONNECT);
   const listed = options.connectEndpoints ?? env.TRIZONE_CONNECT_ENDPOINTS ?? "";
   const endpoints = String(listed).match(/[^\s,]+/g) ?? undefined;
   if (connect && config) {
@@ -76,9 +78,13 @@ function settingsOf(options, root, env) {
   return { root, seed, seedParameters, reset, connect, endpoints, region, needs, flags, caFile };
 }
 
-/** Makes a cluster that a preset starts show the same tables in all regions. @param {Options} options */
-function presetOptions(options) {
-  const isRunning = options.connect ?? process.env.TRIZONE_CONNECT;
+/**
+ * Makes a cluster that a preset starts show the same tables in all regions. A preset that `reportsTests` also starts
+ * its own cluster under `trizone explore`.
+ * @param {Options} options
+ */
+function presetOptions(options, reportsTests = true) {
+  const isRunning = options.connect ?? (process.env.TRIZONE_CONNECT && !(process.env.TRIZONE_EXPLORER && reportsTests));
   return isRunning ? options : { config: path.join(__dirname, "dynamodb-local.yaml"), ...options };
 }
 

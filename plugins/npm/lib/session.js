@@ -54,6 +54,10 @@ class Session {
     this.#environments = environments;
   }
 
+  get resetsEachTest() {
+    return this.#settings.reset === "test";
+  }
+
   async open() {
     try {
       await this.#attach(false).then(() => this.reset(), (error) => this.#replace(error));
@@ -85,7 +89,7 @@ class Session {
 
   /** @param {boolean | undefined} isConcurrent */
   async beforeTest(isConcurrent) {
-    if (this.#settings.reset === "file") return;
+    if (!this.resetsEachTest) return;
     if (isConcurrent) {
       throw new TrizoneError("concurrent tests would delete each other's tables", 'set the option reset to "file"');
     }
@@ -97,7 +101,7 @@ class Session {
     if (!this.hasFaults || isConcurrent) return;
     await this.control.call("heal").catch((error) => {
       // Otherwise, the next reset repairs or replaces the cluster.
-      if (this.#settings.reset === "file") throw error;
+      if (!this.resetsEachTest) throw error;
     });
     this.hasFaults = false;
   }

@@ -6,10 +6,11 @@ import * as vitest from "vitest";
 // Vite must not transform the CommonJS modules, which it would if this package is linked.
 const load = createRequire(import.meta.url);
 const { Control } = /** @type {typeof import("./control.js")} */ (load("./control.js"));
+const exploring = /** @type {typeof import("./exploring.js")} */ (load("./exploring.js"));
 const { settingsOf } = /** @type {typeof import("./options.js")} */ (load("./options.js"));
 const { Session } = /** @type {typeof import("./session.js")} */ (load("./session.js"));
 
-const { afterAll, afterEach, inject, TestRunner } = vitest;
+const { afterAll, afterEach, inject, TestRunner, vi } = vitest;
 const KEY = Symbol.for("trizone-test");
 // Longer than the requests of a hook can take, so that their errors are reported.
 const HOOK_TIMEOUT_MS = 600_000;
@@ -28,15 +29,24 @@ await session.open();
 // The vm pools give each file new globals, but the same `process`.
 for (const holder of [globalThis, process]) Reflect.set(holder, KEY, session);
 
+Reflect.set(process, Symbol.for("trizone-test/watch"), exploring.explorer?.watchExports);
+if (exploring.isRerun) vi.setConfig({ testTimeout: exploring.NO_TIMEOUT_MS, hookTimeout: exploring.NO_TIMEOUT_MS });
+
 // Vitest sets up automatic fixtures before it calls any registered hook. So the reset is put directly at the
 // front of the file's hooks, once they have been collected.
 /** @type {any} */
 const suites = TestRunner ?? (await import(/* @vite-ignore */ String("vitest/suite")));
-suites.getCurrentSuite().on("beforeAll", (/** @type {unknown} */ file) => {
+suites.getCurrentSuite().on("beforeAll", async (/** @type {unknown} */ file) => {
+  const hooksOf = suites.getSuiteHooks ?? suites.getHooks;
   /** @type {Record<string, ((...args: any[]) => unknown)[]>} */
-  const hooks = (suites.getSuiteHooks ?? suites.getHooks)(file);
+  const hooks = hooksOf(file);
+  const report = exploring.explorer && (await exploring.exploreInVitest(file, session, hooksOf));
+  /** @type {(() => Promise<void>) | undefined} */
+  let end;
+  const start = (/** @type {any} */ task) =>
+    session.beforeTest(task.concurrent).finally(async () => (end = await report?.(task)));
   if (hooks.aroundEach) {
-    hooks.aroundEach.unshift((run, { task }) => session.beforeTest(task.concurrent).then(run));
+    hooks.aroundEach.unshift((run, { task }) => start(task).then(run).finally(() => end?.()));
     Reflect.set(hooks.aroundEach[0], Symbol.for("VITEST_AROUND_TIMEOUT"), HOOK_TIMEOUT_MS);
     return;
   }
@@ -44,7 +54,7 @@ suites.getCurrentSuite().on("beforeAll", (/** @type {unknown} */ file) => {
   // With `sequence.hooks: "parallel"`, the other hooks would not wait for the first.
   const waiting = hooks.beforeEach.map((hook) =>
     Object.assign((/** @type {unknown[]} */ ...args) => reset.then(() => hook(...args)), hook));
-  hooks.beforeEach = [({ task }) => (reset = session.beforeTest(task.concurrent)), ...waiting];
+  hooks.beforeEach = [({ task }) => (reset = start(task)), ...waiting];
 });
 afterEach(async ({ task: { concurrent, result } }) => {
   if (result?.state === "fail" && result.errors) await session.reportRequests(result.errors);

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import inspect
-import linecache
 import os
 import re
 import sys
@@ -12,13 +11,14 @@ import threading
 from collections.abc import Awaitable, Callable, Iterable, Iterator, MutableMapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import lru_cache
 from itertools import dropwhile, takewhile
 from pathlib import Path
 from traceback import walk_stack
 from types import CodeType, FrameType
 from typing import Any, Final, Literal, NamedTuple
 from urllib.parse import quote
+
+from .sources import function_source
 
 CALLER_HEADER: Final = "x-trizone-caller"
 INVOCATION_ID: Final = "amz-sdk-invocation-id"
@@ -31,8 +31,10 @@ _COMPREHENSIONS: Final = frozenset(("<listcomp>", "<dictcomp>", "<setcomp>"))
 _PAGINATORS: Final = frozenset(("botocore.paginate", "aiobotocore.paginate", "pynamodb.pagination"))
 _STANDARD_LIBRARY: Final = sysconfig.get_path("stdlib")
 _INSTALLED: Final = re.compile(r".*[/\\](?:site|dist)-packages[/\\]([^/\\]+)")
-_TEST_PATH: Final = re.compile(
-    r"(^|/)(tests?/|__tests__/|spec/|conftest\.py$|tests\.py$|test_[^/]*$)|[._-](test|spec)\.\w+$"
+# JavaScript uses this pattern too.
+TEST_PATH: Final = re.compile(
+    r"(^|/)(tests?/|__(tests|mocks|fixtures)__/|spec/|conftest\.py$|tests\.py$|test_[^/]*$)|[._-](test|spec)\.\w+$"
+    r"|(^|/)((vitest|jest)[.-]setup|setupTests|test-?([Uu]til|[Hh]elper|[Ss]etup)s?)(/|\.[cm]?[jt]sx?$)"
 )
 
 # A helper is a function in test code that a test or a fixture has called.
@@ -74,7 +76,7 @@ class Origin:
 
 
 def is_test_path(path: str) -> bool:
-    return _TEST_PATH.search(path) is not None
+    return TEST_PATH.search(path) is not None
 
 
 def path_of(caller: str) -> str:
@@ -86,26 +88,6 @@ def place_of(caller: str) -> str:
     """Turn `path:line in function` into `path::function`."""
     function = caller.rpartition(" in ")[2] if " in " in caller else ""
     return "::".join(filter(None, (path_of(caller), function)))
-
-
-@lru_cache(maxsize=1024)
-def function_source(root: Path, caller: str) -> str:
-    """Return the source of the function named by `caller`, or "" if it cannot be found.
-
-    `caller` has the form `PATH:LINE in FUNCTION`. The search uses indentation, so it works in any language.
-    """
-    match = re.fullmatch(r"(.+):(\d+) in (.+)", caller)
-    if match is None or not os.path.isfile(root / match[1]):
-        return ""
-    lines, number = linecache.getlines(str(root / match[1])), int(match[2]) - 1
-    depths = [len(line) - len(line.lstrip()) if line.strip() else sys.maxsize for line in lines]
-    # A docstring or a comment may mention the name too.
-    head = f"def {match[3]}" if match[1].endswith(".py") and match[3].isidentifier() else match[3]
-    heads = (at for at in range(min(number, len(lines) - 1), -1, -1) if head in lines[at])
-    if number >= len(lines) or (start := next((at for at in heads if depths[at] < depths[number]), None)) is None:
-        return ""
-    end = next((at for at in range(number, len(lines)) if depths[at] <= depths[start]), len(lines))
-    return "".join(lines[start:end])
 
 
 def _runs_event_loop(frame: FrameType) -> bool:

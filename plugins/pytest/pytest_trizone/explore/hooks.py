@@ -10,7 +10,7 @@ import os
 import shlex
 import sys
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
@@ -25,22 +25,14 @@ from ..hooks import add_last_requests
 from ..lifecycle import Lifecycle
 from ..options import read_ini
 from ..races.race import CALL_S_MAX
-from .advice import results_without_faults
-from .findings import Finding, Verdict, labelled
-from .planning import EXPERIMENTS, LIMIT_BEFORE_FILTER, REPEAT, Injection
+from .findings import Verdict
+from .planning import EXPERIMENTS, Injection, time_limits_s
 from .recording import Recording, time_limit
-from .report import ACCEPTED_FILE, Report, printable, read_accepted, require_writable
+from .replays import problem_of_replay
+from .report import ACCEPTED_FILE, Report, read_accepted, require_writable
 from .runs import Run
 from .suite import Suite
-from .verdicts import logged_findings
 
-# A rerun may take TIME_LIMIT_FACTOR times as long as the test, plus TIME_LIMIT_MARGIN_S.
-TIME_LIMIT_FACTOR: Final = 5
-TIME_LIMIT_MARGIN_S: Final = 15.0
-# The margin for each run of a repeated call
-CALL_MARGIN_S: Final = 3.0
-# A rerun that repeats a call makes it about this many times at most.
-REPEATS_PER_RERUN: Final = 30
 # freezegun replaces this function in every module, but not inside a partial.
 _monotonic: Final = partial(time.monotonic)
 _REPORTING_HOOKS: Final = frozenset(
@@ -111,31 +103,18 @@ class Replay(_Recorder):
             item.add_marker(pytest.mark.skip(reason="its calls must not be repeated"))
 
     def _ended(self, item: pytest.Item, report: pytest.TestReport) -> None:  # noqa: ARG002
-        run, kind = replace(self._recording.run, includes_helpers=True), self._injection and self._injection.kind
-        if kind in EXPERIMENTS and not run.obstacle and not report.skipped:
-            # The test's own assertions do not count, because they expect a single call.
-            problem = _text_of(run.repeated)
-        elif not report.passed:
+        assert self._injection is not None
+        run, kind = self._recording.run, self._injection.kind
+        # In an experiment, the test's own assertions do not count, because they expect a single call.
+        if not report.passed and (kind not in EXPERIMENTS or run.obstacle or report.skipped):
             return
-        elif kind in EXPERIMENTS:
-            problem = f"{self._injection} was left out ({run.obstacle}); explore the test again"
-        elif kind == LIMIT_BEFORE_FILTER:
-            problem = _text_of([one for one in results_without_faults(run) if one.verdict is Verdict.FINDING])
-        elif not run.injections:
-            problem = f"{self._injection} was not injected: the test sent no such request; explore it again"
-        else:
-            problem = _text_of(list(logged_findings(run)))
+        problem = problem_of_replay(run, self._injection)
         if problem:
             report.outcome, report.longrepr = "failed", problem
         elif report.when == "call":
             report.outcome, report.longrepr = "passed", None
         if kind not in EXPERIMENTS:
             add_last_requests(report, self._lifecycle)
-
-
-def _text_of(findings: Sequence[Finding]) -> str:
-    texts = {one.identity: [one.headline, *one.evidence.lines(), *labelled({"fix": one.fix})] for one in findings}
-    return "\n".join(printable(line) for lines in texts.values() for line in lines)
 
 
 def _allows_repeats(item: pytest.Item) -> bool:
@@ -193,10 +172,8 @@ class Explorer(_Recorder):
     def rerun(self, test: str, injection: Injection | None) -> Run:
         item: Any = self._tests[test][0]
         self._tear_down(item.session, item)
-        seconds = self._tests[test][1]
-        factor = REPEATS_PER_RERUN if injection and injection.kind == REPEAT else TIME_LIMIT_FACTOR
-        self._injection, self._limit_s = injection, factor * seconds + TIME_LIMIT_MARGIN_S
-        self._call_limit_s = TIME_LIMIT_FACTOR * seconds + CALL_MARGIN_S
+        self._injection = injection
+        self._limit_s, self._call_limit_s = time_limits_s(injection, self._tests[test][1])
         item._report_sections.clear()
         # With its parent as the next item, pytest keeps the fixtures of wider scopes.
         self._config.hook.pytest_runtest_protocol(item=item, nextitem=item.parent)

@@ -26,7 +26,14 @@ TESTS_PER_COMBINATION_MAX: Final = 3
 CALLERS_PER_COMBINATION_MAX: Final = 10
 # The number of writes of one call at which each experiment is done
 POSITIONS_MAX: Final = 5
-_CATCHES: Final = r"\b(except|suppress|finally|return_exceptions)\b"
+# A rerun may take TIME_LIMIT_FACTOR times as long as the test, plus TIME_LIMIT_MARGIN_S.
+TIME_LIMIT_FACTOR: Final = 5
+TIME_LIMIT_MARGIN_S: Final = 15.0
+# The margin for each run of a repeated call
+CALL_MARGIN_S: Final = 3.0
+# A rerun that repeats a call makes it about this many times at most.
+REPEATS_PER_RERUN: Final = 30
+_CATCHES: Final = r"\b(except|suppress|finally|return_exceptions|catch|allSettled)\b"
 _MINOR: Final = "minor"
 _CHANGES_TABLES: Final = ("CreateTable", "UpdateTable", "DeleteTable")
 
@@ -65,6 +72,10 @@ class Injection:
         return replace(self, kind=kind if kind in EXPERIMENTS else "failed-write") if self.kind == REPEAT else self
 
     @property
+    def repeats_call(self) -> bool:
+        return self.kind in (REPEAT, *EXPERIMENTS)
+
+    @property
     def rule(self) -> dict[str, Any]:
         rule = {"kind": self.kind, "operation": self.operation, "skip": self.position - 1}
         return rule | {"skip_writes": self.missed_write - 1} if self.kind in STALE else rule
@@ -86,6 +97,12 @@ class Trial:
     call_writes: bool
     test: str = ""
     duration_s: float = 0.0
+
+
+def time_limits_s(injection: Injection | None, duration_s: float) -> tuple[float, float]:
+    """Return how long a rerun and each of its repeated calls may take, for a test that has taken `duration_s`."""
+    factor = REPEATS_PER_RERUN if injection and injection.repeats_call else TIME_LIMIT_FACTOR
+    return factor * duration_s + TIME_LIMIT_MARGIN_S, TIME_LIMIT_FACTOR * duration_s + CALL_MARGIN_S
 
 
 def trials_in(run: Run) -> Iterator[Trial]:

@@ -1,107 +1,50 @@
-"""Repeats one call of a test: with a crash, in a race with itself, and with a failed write.
-
-It all happens while the original call waits to send its first request, so the test's fixtures and mocks are in place.
-The items are then restored, and the original call continues.
-"""
+"""Repeats one call of a test: with a crash, in a race with itself, and with a failed write."""
 
 from __future__ import annotations
 
-import asyncio
-import inspect
-import sys
-import threading
-from collections.abc import AsyncIterator, Iterable
-from concurrent.futures import Future
+from collections.abc import AsyncIterator, Callable, Iterable
 from dataclasses import replace
-from functools import partial
-from types import FrameType
-from typing import Any, Final
+from typing import Final
 
-from ..callers import Call, function_name
 from ..errors import TrizoneError
-from ..lifecycle import Lifecycle
 from ..races.experiment import Experiment
-from ..races.stepping import wait_for_any
 from ..races.traces import Trace
-from .calls import arguments_at_entry, copy_of_call
 from .findings import Finding
 from .planning import REPEAT, Injection, repeat_positions
 from .repeat_verdicts import References, judge_crash, judge_failed_write, judge_race
 from .runs import TRANSACTIONS, Run
 
+NOT_MADE_AGAIN: Final = "calls that the test did not make again"
 # The first run can differ from later ones because it fills a cache, so there may be a third.
 REFERENCE_RUNS_MAX: Final = 3
 # Code that sends a failed write elsewhere, or knows about conflicts, has not swallowed the failure by accident.
-_DELIBERATE: Final = r"TransactionConflict|\bexcept\b[\s\S]*(send|queue|publish|invoke|fallback|schedule)\w*[(.]"
+_DELIBERATE: Final = (
+    r"TransactionConflict|\b(except|catch)\b[\s\S]*(send|queue|publish|invoke|fallback|schedule)\w*[(.]"
+)
 
 
-class Repeater:
-    """Waits for the call that `injection` names. `findings` and `obstacle` are its results."""
-
-    def __init__(self, lifecycle: Lifecycle, injection: Injection, limit_s: float) -> None:
-        self._lifecycle = lifecycle
+class Repetition:
+    def __init__(
+        self, experiment: Experiment, injection: Injection, copy: Callable[[], Callable[[], object]], run: Run
+    ) -> None:
+        """`copy` returns a function that makes the call. `run` must receive the origins of that function's requests."""
+        self._experiment = experiment
         self._injection = injection
-        self._limit_s = limit_s
-        self._is_first = threading.Lock()
-        self._ended: Future[None] = Future()
-        self._arguments: dict[FrameType, dict[str, Any]] = {}
-        self.findings: list[Finding] = []
-        self.obstacle = "calls that the test did not make again"
+        self._copy = copy
+        self._run = run
 
-    def watch_arguments(self) -> None:
-        """Note the arguments with which this thread calls the function. This slows it down until the call begins."""
-        if sys.getprofile() is None and not self._is_first.locked():
-            sys.setprofile(self._on_event)
-
-    def close(self) -> None:
-        """Call it at the end of the test."""
-        self._stop_watching()
-        if hasattr(self, "_experiment"):
-            self._experiment.close()
-
-    def _on_event(self, frame: FrameType, event: str, _: object) -> None:
-        callers = self._lifecycle.callers
-        is_new = event == "call" and callers.is_own_file(frame.f_code.co_filename) and frame not in self._arguments
-        if is_new and function_name(frame) == self._injection.operation:
-            self._arguments[frame] = arguments_at_entry(frame, callers.is_own_class)
-
-    def _stop_watching(self) -> None:
-        if sys.getprofile() == self._on_event:
-            sys.setprofile(None)
-
-    async def before_request(self, call: Call, *, blocks: bool) -> None:
-        """Repeat `call` if it is the expected one. `blocks` is true if its request comes from a synchronous client."""
-        if call == (self._injection.operation, self._injection.position) and self._is_first.acquire(blocking=False):
-            self._stop_watching()
-            try:
-                await self._repeat(call, blocks=blocks)
-            finally:
-                self._ended.set_result(None)
-        elif self._is_first.locked() and not self._ended.done() and not (blocks and asyncio._get_running_loop()):
-            # The test's concurrent requests would disturb the experiments.
-            await wait_for_any([self._ended], None, blocks=blocks)
-
-    async def _repeat(self, call: Call, *, blocks: bool) -> None:
-        self.obstacle = f"calls of {call.function}(), which behaves differently when it is repeated"
-        shared, callers = self._lifecycle.shared, self._lifecycle.callers
-        frame = next(frame for frame, other in [*callers.calls.items()] if other == call)
-        self._copy = partial(copy_of_call, frame, callers.is_own_class, self._arguments.get(frame, {}))
-        is_async = bool(frame.f_code.co_flags & (inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR))
+    async def results(self) -> tuple[list[Finding], str]:
+        """Do the experiments, and restore the items. Returns the results, and why there are none if that failed."""
+        calls = f"calls of {self._injection.operation}()"
         try:
-            self._experiment = Experiment(
-                shared.call,
-                lambda region: shared.lasting.client_for(region=region),
-                blocks=blocks or not is_async,
-                limit_s=self._limit_s,
-                reads_consistently=True,
-            )
             try:
                 if references := await self._references():
-                    self.findings, self.obstacle = [found async for found in self._try_all(references)], ""
+                    return [found async for found in self._try_all(references)], ""
             finally:
                 self._experiment.reset()
         except TrizoneError as error:
-            self.obstacle = f"calls of {call.function}(), because {error}"
+            return [], f"{calls}, because {error}"
+        return [], f"{calls}, which behaves differently when it is repeated"
 
     async def _references(self) -> References | None:
         """Make the call once and twice, until two such runs have sent the same requests."""
@@ -120,8 +63,7 @@ class Repeater:
         return await self._experiment.finish()
 
     async def _try_all(self, references: References) -> AsyncIterator[Finding]:
-        callers = self._lifecycle.callers
-        run = Run(references.once[0].requests(0), origins=callers.origins or {}, source_of=callers.source_of)
+        run = replace(self._run, requests=references.once[0].requests(0))
         experiments = {"race": self._race, "crash": self._crash, "failed-write": self._fail_write}
         for kind, position in repeat_positions(run):
             if self._injection.kind in (kind, REPEAT):
@@ -142,7 +84,7 @@ class Repeater:
         return judge_crash(await self._call_once(), references, run.requests[position])
 
     async def _fail_write(self, references: References, run: Run, position: int) -> Finding | None:
-        write, control = run.requests[position], self._lifecycle.shared.call
+        write, control = run.requests[position], self._experiment.control
         # The SDK retries neither of these errors.
         is_transaction = write.operation in TRANSACTIONS
         rule = {"kind": "conflict"} if is_transaction else {"kind": "error", "error": "AccessDeniedException"}

@@ -17,6 +17,7 @@ from .findings import Finding, Problem, Verdict, labelled
 from .planning import KINDS, LIMIT_BEFORE_FILTER
 
 ACCEPTED_FILE: Final = "trizone-accepted.txt"
+OUT_OF_TIME: Final = "after the end of the budget or an interruption"
 _BAR_WIDTH: Final = 30
 # The number of similar results that the text shows, except for findings
 SIMILAR_SHOWN_MAX: Final = 5
@@ -106,8 +107,10 @@ class Report:
 
     def progress(self, done: int, total: int) -> str:
         filled = _BAR_WIDTH * done // max(total, 1)
-        findings = _counted(len(self.of(Verdict.FINDING)), "finding")
-        return f"exploring [{'#' * filled}{'.' * (_BAR_WIDTH - filled)}] {done}/{total}, {findings}"
+        return f"exploring [{'#' * filled}{'.' * (_BAR_WIDTH - filled)}] {done}/{total}, {self.count()}"
+
+    def count(self) -> str:
+        return _counted(len(self.of(Verdict.FINDING)), "finding")
 
     def lines(self) -> list[str]:
         lines = []
@@ -128,10 +131,12 @@ class Report:
         headline = f"{self._local(result.line)}: {result.description}" if result.line else result.description
         if not result.replay:
             return [headline, *labelled({"fix": result.fix})]
+        # A command's failure cannot be attributed to one of several findings.
+        unnoticed = "passed without noticing" if result.test else ""
         about = {
             "request": "" if result.line else result.request.text,
             "caller": self._local(result.caller),
-            "test": ": ".join(filter(None, (self._local(result.test), result.symptom or "passed without noticing"))),
+            "test": ": ".join(filter(None, (self._local(result.test), result.symptom or unnoticed))),
         }
         closing = {"fix": result.fix, "replay": result.replay, "accept": result.name}
         return [headline, *labelled(about), *result.evidence.lines(), *labelled(closing)]
@@ -161,7 +166,7 @@ class Report:
         done = [_counted(self.requests, "request"), _counted(self.reruns, "rerun")]
         others = [noun.format(count) for verdict, (_, noun) in _SECTIONS.items() if (count := len(self.of(verdict)))]
         tests = [] if self.tests is None else [_counted(self.tests, "test")]
-        results = ", ".join([_counted(len(self.of(Verdict.FINDING)), "finding"), *others])
+        results = ", ".join([self.count(), *others])
         return f"{', '.join(tests + done)} in {self.seconds:.1f} s: {results}"
 
     def write(self, json_file: Path | None, junit_file: Path | None) -> None:

@@ -14,9 +14,10 @@ from .findings import Finding
 
 DELIVERY: Final = "InvokeFunction"
 TRANSACTIONS: Final = ("TransactWriteItems", "ExecuteTransaction")
-_PAGE_TOKEN: Final = re.compile(r"^(?!\s*(#|//)).*(LastEvaluatedKey|last_evaluated_key|NextToken)", re.MULTILINE)
+SUMMARY_CHARACTERS_MAX: Final = 200
+_PAGE_TOKEN: Final = re.compile(r"^(?!\s*(#|//|/?\*)).*([Ll]astEvaluatedKey|last_evaluated_key|NextToken)", re.M)
 _CANCELLATION: Final = r"TransactionCancel|TransactWriteError"
-_LOOP: Final = re.compile(r"\bwhile\b")
+_LOOP: Final = re.compile(r"\bwhile\b|\bfor \(;;\)")
 _PAGINATOR: Final = re.compile(r"\b(get_paginator|paginateQuery|paginateScan)\(")
 
 Paging = Literal["ignores", "loops", "passes on", "delegates"]
@@ -40,7 +41,7 @@ class Run:
 
     requests: Sequence[Request]
     failure: Failure | None = None
-    # By the SDK's invocation id, for the requests of the pytest process.
+    # By the SDK's invocation id, for the requests of the test's own process.
     origins: Mapping[str, Origin] = field(default_factory=dict)
     # Whether helpers count as application code, for a suite that keeps its application in the test files.
     includes_helpers: bool = False
@@ -105,6 +106,12 @@ class Run:
     def call_writes(self, at: int) -> bool:
         """Whether the application call that sent the read at `at` also writes, so that a wrong result can do harm."""
         return any(one.is_write for direction in (1, -1) for one in self.rest_of_call(at, direction))
+
+
+def first_line(text: str) -> str:
+    """Return as much of a text as the summary of a failure has room for."""
+    line = text.strip().partition("\n")[0]
+    return line if len(line) <= SUMMARY_CHARACTERS_MAX else f"{line[:SUMMARY_CHARACTERS_MAX]}..."
 
 
 def identities(keys: Iterable[Json]) -> set[str]:

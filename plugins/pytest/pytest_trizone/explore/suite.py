@@ -6,14 +6,17 @@ its line. If it shows as a failure of the test, the test has also passed without
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
+from itertools import chain
 from typing import Protocol
 
+from ..request_log import Request
 from .findings import Finding, Problem, Verdict
-from .planning import REPEAT, Injection, Trial
-from .report import Report
-from .runs import Run
+from .planning import KINDS, REPEAT, Injection, Trial
+from .report import OUT_OF_TIME, Report
+from .runs import DELIVERY, Run
 from .survey import Survey
 from .verdicts import is_proven, judge
 
@@ -30,6 +33,11 @@ class _LeftOut(Exception):
 
 class _Flaky(Exception):
     """A test's results vary between runs. The argument says how."""
+
+
+def _is_same_line(one: Request, other: Request) -> bool:
+    # A delivery has its function's name in place of a line, and that of a URL may contain a random port.
+    return one.caller == other.caller or one.operation == DELIVERY
 
 
 class Suite:
@@ -55,24 +63,34 @@ class Suite:
         if not self._application.has_application:
             self._helpers.add(test, run, duration_s)
 
-    def explore(self, has_time: Callable[[], bool], show: Callable[[str], None]) -> None:
+    def explore(
+        self,
+        has_time: Callable[[], bool],
+        show: Callable[[str], None],
+        kinds: Collection[str] = (*KINDS, REPEAT),
+        arrange: Callable[[list[list[Trial]]], Iterable[Trial]] = chain.from_iterable,
+    ) -> None:
+        """`arrange` gets the rounds of the plan, and yields all their trials in the order in which to run them."""
         survey, report = self._survey, self._report
         report.leave_out("requests that the tests send by themselves", survey.requests_of_tests)
         for result, token in survey.results.values():
             replay = self._runner.replay_command(result.test, token) if result.verdict is Verdict.FINDING else ""
             report.add(survey.marked_if_shared(replace(result, replay=replay)))
         # Within a round, the order of the suite saves setting up the fixtures of a module twice.
-        rounds = [sorted(trials, key=lambda trial: self._order[trial.test]) for trials in survey.plan.rounds()]
-        trials, done = [trial for trials in rounds for trial in trials], 0
+        rounds = [sorted(one, key=lambda trial: self._order[trial.test]) for one in survey.plan.rounds()]
+        rounds = [[trial for trial in one if trial.injection.kind in kinds] for one in rounds]
+        left = {id(trial): trial for trial in chain.from_iterable(rounds)}
+        total, trials = len(left), iter(arrange(rounds))
         try:
-            while done < len(trials) and has_time():
-                show(report.progress(done, len(trials)))
-                if self._is_worth_trying(trials[done]):
-                    self._try(trials[done])
-                done += 1
+            while left and has_time() and (trial := next(trials, None)):
+                show(report.progress(total - len(left), total))
+                if self._is_worth_trying(trial):
+                    self._try(trial)
+                del left[id(trial)]
         finally:
-            untried = sum(map(self._is_worth_trying, trials[done:]))
-            report.leave_out("reruns after the end of the budget or an interruption", untried)
+            untried = Counter(trial.injection.kind for trial in left.values() if self._is_worth_trying(trial))
+            for kind, count in untried.items():
+                report.leave_out(f"reruns for {kind}, {OUT_OF_TIME}", count)
 
     def _is_worth_trying(self, trial: Trial) -> bool:
         return trial.test not in self._flaky and not self._report.covers(self._failure_of(trial))
@@ -114,7 +132,7 @@ class Suite:
             results = list(run.repeated)
         elif run.failure is not None and not run.injections:
             raise _Flaky(f"failed before the fault was injected: {run.failure.summary}")
-        elif not run.injections or run.requests[run.injections[0]].caller != trial.request.caller:
+        elif not run.injections or not _is_same_line(run.requests[run.injections[0]], trial.request):
             raise _LeftOut("faults whose request came at another position in the rerun")
         else:
             results = list(filter(None, [judge(run, call_wrote=trial.call_writes)]))

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+from bisect import bisect_right
+from collections import defaultdict
 from collections.abc import Iterator
 from typing import Final
 
@@ -79,8 +81,10 @@ def _is_mistaken(run: Run, conflict: Request, failure: Failure) -> bool:
 
 def logged_findings(run: Run) -> Iterator[Finding]:
     """Yield the bugs that the request log shows, whether or not the test failed."""
-    # The position of the last read and of the last write of each item.
-    last = {(one.is_write, item): at for at, one in enumerate(run.requests) for item in identities(one.keys)}
+    uses: dict[str, list[int]] = defaultdict(list)
+    for at, request in enumerate(run.requests):
+        for item in identities(request.keys):
+            uses[item].append(at)
     continued = _start_keys(run)
     for at in run.injections:
         hit = run.requests[at]
@@ -88,10 +92,9 @@ def logged_findings(run: Run) -> Iterator[Finding]:
             continue
         if hit.fault == "lost-response" and (problem := _problem_of_retry(run, at)):
             yield Finding(problem, hit.fault, hit)
-        elif hit.fault == "unprocessed" and any(
-            last.get((hit.is_write, item), at) <= at for item in identities(hit.unprocessed)
-        ):
-            if not _returns_unprocessed(run, hit):
+        elif hit.fault == "unprocessed":
+            is_resent = all(_is_resent(run, at, uses[item]) for item in identities(hit.unprocessed))
+            if not is_resent and not _returns_unprocessed(run, hit):
                 yield Finding(Problem.NOT_RESENT, hit.fault, hit)
         elif hit.fault == "short-page" and _is_last_page(hit, continued):
             # A loop may stop once it has enough items, but not because a page is empty.
@@ -101,6 +104,24 @@ def logged_findings(run: Run) -> Iterator[Finding]:
             yield Finding(Problem.APPLIED_TWICE, hit.fault, write)
         elif hit.fault == "duplicate" and hit.outcome != "ok":
             yield Finding(Problem.REFUSED_DUPLICATE, hit.fault, hit)
+
+
+def _is_resent(run: Run, at: int, uses: list[int]) -> bool:
+    """Whether the application sent an entry of the batch at `at` again. `uses` are the requests with that item.
+
+    The test's clean-up does not count, and neither does another call that merely happens to use the same item.
+    """
+    batch = run.requests[at]
+    for request in (run.requests[later] for later in uses[bisect_right(uses, at) :]):
+        if not run.is_application(request):
+            if request.is_write:
+                return False
+        elif request.is_write == batch.is_write:
+            # A buffer of writes may be flushed by a later call.
+            is_flush = batch.is_write and request.operation == batch.operation
+            if is_flush or run.origin(request).step == run.origin(batch).step:
+                return True
+    return False
 
 
 def _returns_unprocessed(run: Run, batch: Request) -> bool:

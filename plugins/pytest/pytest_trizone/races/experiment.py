@@ -10,10 +10,9 @@ import secrets
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import ExitStack
 from functools import partial
 from typing import Any, Final
-
-import pytest
 
 from ..callers import INVOCATION_ID
 from ..errors import InvalidUsage, TrizoneError
@@ -52,13 +51,13 @@ class Experiment:
         self.blocks = blocks
         self.calls: list[SteppedCall] = []
         self._hanging: list[SteppedCall] = []
-        self._control = control
+        self.control = control
         self._tables = Tables(client_for)
         self._limit_s = limit_s
         self._reads_consistently = reads_consistently
-        self._patches = pytest.MonkeyPatch()
+        self._patches = ExitStack()
         self._lock = threading.Lock()
-        self._cursor = control("requests", last=0)["cursor"]
+        self._cursor: object = None
         self._requests: list[Request] = []
         # The index of the call, by the SDK's invocation id
         self._senders: dict[str, int] = {}
@@ -69,7 +68,9 @@ class Experiment:
 
     def start(self, function: Callable[[], object]) -> SteppedCall:
         if not self.calls:
-            self._patches.setattr(ThreadPoolExecutor, "submit", carrying_call(ThreadPoolExecutor.submit))
+            self._cursor = self._cursor or self.control("requests", last=0)["cursor"]
+            self._patches.callback(setattr, ThreadPoolExecutor, "submit", ThreadPoolExecutor.submit)
+            ThreadPoolExecutor.submit = carrying_call(ThreadPoolExecutor.submit)  # type: ignore[method-assign]
         self.calls.append(SteppedCall(function, self._adjust, partial(self._on_request, len(self.calls))))
         self._state = None
         return self.calls[-1]
@@ -102,7 +103,7 @@ class Experiment:
                 call.task.cancel()
             elif not call.ended.done():
                 self._hanging.append(call)
-        self._patches.undo()
+        self._patches.close()
         if self.calls:
             self._tables.restore(self._state or self._read_state())
         self.calls, self._requests, self._senders = [], [], {}
@@ -115,7 +116,7 @@ class Experiment:
             call.interrupt()
 
     def _read_state(self) -> State:
-        response = self._control("requests", after=self._cursor)
+        response = self.control("requests", after=self._cursor)
         self._cursor = response["cursor"]
         if response["dropped"] or response["hidden"] or response["unreachable"]:
             raise TrizoneError("the request log does not have all requests of the calls")
@@ -141,7 +142,7 @@ class Experiment:
                 self._tables.save(region)
                 # Only the order of the requests should decide what a read returns, not the lag of a replica.
                 if not self._is_settled and (is_eventual or operation.endswith("Statement")):
-                    self._control("settle")
+                    self.control("settle")
             except TrizoneError as error:
                 self._failure = error
             self._is_settled = operation in _READS and (is_eventual or self._is_settled)

@@ -38,9 +38,10 @@ class Tables:
                 tables[table] = [element["AttributeName"] for element in schema]
                 self._saved |= self._scan(region, table, ITEMS_MAX - len(self._saved))
 
-    def state(self, written: Collection[str]) -> State:
-        """Return the current state. Only the tables with the names in `written` are read."""
-        tables = {(region, name) for region, names in self._key_names.items() for name in names if name in written}
+    def state(self, written: Collection[str] | None = None) -> State:
+        """Return the current state. With `written`, only the tables with these names are read."""
+        tables = {(region, name) for region, names in self._key_names.items() for name in names}
+        tables = {table for table in tables if written is None or table[1] in written}
         current: dict[ItemId, Json | None] = {item_id: None for item_id in self._saved if item_id[:2] in tables}
         for region, table in sorted(tables):
             current |= self._scan(region, table, 2 * ITEMS_MAX)

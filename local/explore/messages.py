@@ -1,0 +1,73 @@
+"""Turns what node/explorer.js reports about requests and errors into the terms of exploration."""
+
+from __future__ import annotations
+
+import linecache
+from collections.abc import Callable
+from enum import Enum
+from typing import Final
+
+from pytest_trizone.callers import Call, Origin, Source, is_test_path, path_of, place_of
+from pytest_trizone.explore.runs import Failure, first_line
+
+from runtime.json_type import Json
+
+_ACCIDENTS: Final = ("TypeError", "RangeError", "ReferenceError", "SyntaxError")
+
+
+class _Constant(Enum):
+    """A value that a report should spell as JavaScript does."""
+
+    undefined, true, false = None, True, False
+
+    def __str__(self) -> str:
+        return self.name
+
+
+def origin_of(message: Json, test_file: str, source_of: Callable[[str], str]) -> Origin:
+    """`test_file` is test code, whatever its name."""
+    frames = message["frames"]
+    if not frames:
+        return Origin.of_caller("")
+    in_tests = [one for one in frames if path_of(one["line"]) == test_file or is_test_path(path_of(one["line"]))]
+    lines, inner = [one["line"] for one in frames], [one["line"] for one in frames if one not in in_tests]
+    source: Source = "application" if lines[0] in inner else "helper" if len(lines) > 1 else "test"
+    call = Call(*message["call"]) if message.get("call") and source == "application" else None
+    if call:
+        step = (f"call {call.number} of {call.function}",)
+    elif "served" in message:
+        step = (f"HTTP request {message['served']}",)
+    else:
+        step = (" ".join(f"{one['line']}:{one['column']}" for one in in_tests[source != "application" :]),)
+    path = _named(inner, source_of) if source == "application" else ()
+    is_paginated = bool(message.get("isPaginated"))
+    return Origin(source, tuple(dict.fromkeys((lines[0], *inner))), step if step[0] else None, is_paginated, path, call)
+
+
+def _named(lines: list[str], source_of: Callable[[str], str]) -> tuple[str, ...]:
+    """Leave out recursion, and replace each anonymous function with the function that contains it."""
+    kept: dict[str, str] = {}
+    for at, line in enumerate(lines):
+        is_callback = line.endswith(" in <anonymous>") and (kept or source_of(line) in map(source_of, lines[at + 1 :]))
+        if not is_callback:
+            kept.setdefault(place_of(line), line)
+    return tuple(kept.values())
+
+
+def result_of(outcome: Json) -> object:
+    """Return or raise what a repeated call has returned or thrown."""
+    if "error" in outcome:
+        raise type(outcome["error"], (Exception,), {})
+    value = outcome["value"]
+    return _Constant(value) if value is None or isinstance(value, bool) else value
+
+
+def failure_of(error: Json) -> Failure:
+    text, line = f"{error['name']}: {error['text']}", error.get("line", "")
+    # Jest spreads the expected and the received value over several lines.
+    summary = first_line(" ".join(text.removeprefix("AssertionError: ").removeprefix("Error: ").split()))
+    code = linecache.getline(path_of(line), int(line.removeprefix(path_of(line))[1:].split()[0])) if line else ""
+    is_accident = error["name"] in _ACCIDENTS and bool(code) and "throw " not in code
+    if is_accident:
+        summary += f" in `{first_line(code)}`"
+    return Failure(summary, text, is_accident and not is_test_path(path_of(line)), error["cause"])

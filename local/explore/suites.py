@@ -1,0 +1,149 @@
+"""Explores the tests that vitest or jest report, with the planning and the verdicts of the pytest plugin.
+
+Invariant: a test is rerun inside its worker, so the command starts again only if a worker hangs or dies.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import ExitStack, closing
+from dataclasses import dataclass, replace
+from itertools import chain
+
+from pytest_trizone.clients import Clients
+from pytest_trizone.errors import TrizoneError
+from pytest_trizone.explore.planning import Injection, Trial, time_limits_s
+from pytest_trizone.explore.report import Report
+from pytest_trizone.explore.runs import Run
+from pytest_trizone.explore.suite import Suite
+
+from local.explore.running import QuietCommand
+from local.explore.workers import WaitingTest, Workers
+from runtime.clock import SystemClock
+
+
+@dataclass(frozen=True, slots=True)
+class _Recorded:
+    duration_s: float
+    regions: frozenset[str]
+    has_fake_timers: bool
+
+
+class JavaScriptSuite:
+    """Call `record`, and then `explore` if the command has reported tests. Must be closed."""
+
+    def __init__(
+        self, report: Report, start: Callable[[Mapping[str, str]], QuietCommand], replay: Callable[[str], str]
+    ) -> None:
+        """`start` starts the command with further variables. `replay` returns the command that replays a token."""
+        self._report = report
+        self._start = start
+        self._replay = replay
+        self._suite = Suite(report, self)
+        self._clients = Clients()
+        self._recorded: dict[str, _Recorded] = {}
+        # The running command, the tests that it is yet to run, and the test that is waiting
+        self._command = ExitStack()
+        self._wanted: set[str] = set()
+        self._tests: Iterator[WaitingTest] = iter(())
+        self._waiting: WaitingTest | None = None
+        self._limit_s: float | None = None
+
+    def record(self, show: Callable[[str], None]) -> tuple[str, str]:
+        """Run the command without faults. Returns how it has failed ("" on success), and its last output."""
+        with closing(self):
+            command = self._launch("record", None)
+            for test in self._tests:
+                started_s = SystemClock.monotonic()
+                run = test.run(None)
+                duration_s = SystemClock.monotonic() - started_s
+                test.release(None, shows_result=True)
+                if not run.requests or test.name in self._recorded:
+                    continue
+                self._report.tests = self._report.tests or 0
+                if run.obstacle or run.failure:
+                    self._report.leave_out(run.obstacle or "tests that fail without a fault")
+                    continue
+                regions = frozenset(request.region for request in run.requests)
+                self._recorded[test.name] = _Recorded(duration_s, regions, test.has_fake_timers)
+                self._suite.record(test.name, run, duration_s)
+                show(f"running the command without faults: test {len(self._recorded)} has passed")
+            return command.wait(None)
+
+    def explore(
+        self, kinds: Collection[str], limit_s: float, has_time: Callable[[], bool] | None, show: Callable[[str], None]
+    ) -> None:
+        """`limit_s` limits each wait for the command. `has_time` is None if there is no budget."""
+
+        def arrange(rounds: list[list[Trial]]) -> Iterator[Trial]:
+            # With a budget, one more start of the command lets every combination come before any second test.
+            for part in (rounds,) if has_time is None else (rounds[:1], rounds[1:]):
+                yield from self._in_order_of_command(list(chain.from_iterable(part)))
+
+        self._limit_s = limit_s
+        self._suite.explore(has_time or (lambda: True), show, kinds, arrange)
+        self._finish()
+
+    def _in_order_of_command(self, trials: list[Trial]) -> Iterator[Trial]:
+        by_test: dict[str, list[Trial]] = defaultdict(list)
+        for trial in trials:
+            by_test[trial.test].append(trial)
+        while by_test and (test := self._next_of(by_test)):
+            yield from by_test.pop(test.name)
+        self._finish()
+        self._report.leave_out("tests that the command did not run again", len(by_test))
+
+    def _next_of(self, wanted: Collection[str]) -> WaitingTest | None:
+        """Go on to the next of the wanted tests. The command is started again if it is not going to run one."""
+        if not self._advance():
+            self.close()
+            self._wanted = set(wanted)
+            self._launch("explore", self._wanted)
+            self._advance()
+        return self._waiting
+
+    def _advance(self) -> bool:
+        if test := self._waiting:
+            self._waiting = None
+            self._wanted.discard(test.name)
+            test.release(self._limit_s, shows_result=False)
+            if test.is_lost:
+                return False
+        self._waiting = next(self._tests, None)
+        return self._waiting is not None
+
+    def _finish(self) -> None:
+        """Let the command end by itself, so that its global teardown runs."""
+        self._wanted.clear()
+        self._advance()
+        self.close()
+
+    def _launch(self, mode: str, wanted: Collection[str] | None) -> QuietCommand:
+        workers = self._command.enter_context(closing(Workers(mode, self._clients)))
+        command = self._command.enter_context(closing(self._start(workers.variables)))
+        self._tests = self._command.enter_context(closing(workers.tests(wanted, command.is_running, self._limit_s)))
+        return command
+
+    def rerun(self, test: str, injection: Injection | None) -> Run:
+        recorded, waiting = self._recorded[test], self._waiting
+        if waiting is None or waiting.is_lost:
+            self._waiting = None
+            self.close()
+            if (waiting := self._next_of([test])) is None:
+                return Run((), obstacle="tests that the command did not run again")
+        try:
+            waiting.keep_items(recorded.regions)
+        except TrizoneError as error:
+            return Run((), obstacle=f"tests without a reset, because {error}")
+        run = waiting.run(injection, *time_limits_s(injection, recorded.duration_s))
+        if waiting.is_lost and recorded.has_fake_timers:
+            return replace(run, obstacle="faults after which a retry waits for a fake timer")
+        return run
+
+    def replay_command(self, test: str, injection: Injection) -> str:
+        return self._replay(f"{injection}@{test}")
+
+    def close(self) -> None:
+        self._command.close()
+        self._waiting = None

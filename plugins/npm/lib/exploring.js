@@ -1,0 +1,133 @@
+// Reports the tests of jest and vitest to `trizone explore`, and reruns them when it asks.
+
+// The command names a module of its own, so that both ends of the connection have the same version.
+const explorer = process.env.TRIZONE_EXPLORER && require(JSON.parse(process.env.TRIZONE_EXPLORER).module);
+const isRerun = Boolean(explorer) && explorer.mode !== "record";
+const KEY = Symbol.for("trizone-test/explorer");
+// In a rerun, `trizone explore` limits the time instead of the framework.
+const NO_TIMEOUT_MS = 2 ** 30;
+
+/**
+ * Yields each test below a group, with its titles.
+ * @param {any} group @param {string[]} titles @returns {Generator<[any, string[]]>}
+ */
+function* testsIn(group, titles = []) {
+  for (const child of group.children ?? group.tasks) {
+    const own = [...titles, String(child.name)];
+    if (child.children ?? child.tasks) yield* testsIn(child, own);
+    else yield [child, own];
+  }
+}
+
+/**
+ * Skips the tests and groups that are not needed, and returns the tests to report.
+ * @param {any} file @param {any} root
+ */
+async function select(file, root) {
+  const tests = [...testsIn(root)].filter(([test]) => !test.concurrent && !test.failing && !test.fails);
+  const isSelected = await file.select(tests);
+  /** @param {any} node */
+  const prune = (node) => {
+    const children = node.children ?? node.tasks;
+    const isNeeded = children ? children.map(prune).includes(true) : isSelected(node);
+    if (!isNeeded && node !== root) node.mode = "skip";
+    return isNeeded;
+  };
+  if (isRerun) prune(root);
+  return tests.map(([test]) => test).filter(isSelected);
+}
+
+/** Returns a jest environment that takes part in an exploration, if there is one. @param {any} Base @returns {any} */
+const withExploration = (Base) => !explorer ? Base : class extends Base {
+  /** @type {any} */
+  #file;
+  /** The tests to report, each with the test that it is a rerun of. */
+  #originals = new Map();
+  #isStarted = false;
+  #path;
+
+  /** @param {unknown} config @param {any} context */
+  constructor(config, context) {
+    super(config, context);
+    this.#path = context.testPath;
+  }
+
+  async setup() {
+    await super.setup();
+    const session = this.global[Symbol.for("trizone-test")];
+    this.global[KEY] = this.#file = new explorer.FileExplorer(this.#path, this.global, session);
+  }
+
+  /** @param {any} event @param {any} state */
+  async handleTestEvent(event, state) {
+    const { name, hook } = event;
+    const test = event.test ?? state.currentlyRunningTest;
+    if (name === "run_start") {
+      for (const one of await select(this.#file, state.rootDescribeBlock)) this.#originals.set(one, one);
+    }
+    const step = name === "hook_start" ? hook.type : name;
+    if (this.#originals.has(test)) {
+      if (["beforeEach", "test_fn_start"].includes(step) && !this.#isStarted) {
+        this.#isStarted = true;
+        await this.#file.start(this.#originals.get(test));
+      }
+      if (isRerun) Object.assign(hook ?? test, { timeout: NO_TIMEOUT_MS });
+      if (step === "afterEach") await this.#file.stop();
+      if (step === "test_done") await this.#end(test);
+    }
+    await super.handleTestEvent?.(event, state);
+  }
+
+  /** @param {any} test */
+  async #end(test) {
+    this.#isStarted = false;
+    const { again, ignores } = await this.#file.end(test.errors.map((/** @type {unknown} */ one) => [one].flat()[0]));
+    if (ignores) test.errors = [];
+    if (!again) return;
+    // Otherwise, the rerun would number its snapshots differently, and write new ones.
+    this.global[Symbol.for("$$jest-matchers-object")]?.state.snapshotState?.clear();
+    const rerun = { ...test, errors: [] };
+    this.#originals.set(rerun, this.#originals.get(test));
+    test.parent.children.splice(test.parent.children.indexOf(test) + 1, 0, rerun);
+  }
+
+  async teardown() {
+    this.#file?.close();
+    await super.teardown();
+  }
+};
+
+/**
+ * Makes a vitest file take part in an exploration, once its tests have been collected. Resolves to a function to call
+ * with each test after its reset, which in turn resolves to a function that ends the test.
+ * @param {any} root @param {unknown} session @param {(suite: unknown) => any} hooksOf
+ */
+async function exploreInVitest(root, session, hooksOf) {
+  const file = new explorer.FileExplorer(root.filepath, globalThis, session);
+  Reflect.set(globalThis, KEY, file);
+  hooksOf(root).afterAll.unshift(() => file.close());
+  const tests = new Set(await select(file, root));
+  for (const { afterEach } of new Set([...tests].map((test) => hooksOf(test.suite ?? root)))) {
+    // Which end of the list runs first depends on `sequence.hooks`.
+    afterEach.unshift(() => file.stop());
+    afterEach.push(() => file.stop());
+  }
+  // Only skipping a test ends these repeats.
+  const repeats = explorer.mode === "explore" ? Infinity : 0;
+  if (isRerun) for (const test of tests) Object.assign(test, { retry: 0, repeats });
+  return async (/** @type {any} */ test) => {
+    if (!tests.has(test)) return;
+    await file.start(test);
+    /** @type {Promise<void> | undefined} */
+    let ending;
+    const end = async () => {
+      const { again, ignores } = await file.end(test.result.errors ?? [], test.result.pending);
+      if (ignores) Object.assign(test.result, { state: "pass", errors: undefined, pending: repeats && !again });
+    };
+    // These hooks run last, and even if another hook has failed.
+    (test.onFinished ??= []).unshift(() => (ending ??= end()));
+    return test.onFinished[0];
+  };
+}
+
+module.exports = { NO_TIMEOUT_MS, exploreInVitest, explorer, isRerun, withExploration };

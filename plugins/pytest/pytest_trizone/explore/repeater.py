@@ -1,0 +1,89 @@
+"""Finds the call of a pytest test that is to be repeated, and repeats it.
+
+It all happens while the original call waits to send its first request, so the test's fixtures and mocks are in place.
+The items are then restored, and the original call continues.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import sys
+import threading
+from concurrent.futures import Future
+from functools import partial
+from types import FrameType
+from typing import Any
+
+from ..callers import Call, function_name
+from ..lifecycle import Lifecycle
+from ..races.experiment import Experiment
+from ..races.stepping import wait_for_any
+from .calls import arguments_at_entry, copy_of_call
+from .findings import Finding
+from .planning import Injection
+from .repeating import NOT_MADE_AGAIN, Repetition
+from .runs import Run
+
+
+class Repeater:
+    """Waits for the call that `injection` names. `findings` and `obstacle` are its results."""
+
+    def __init__(self, lifecycle: Lifecycle, injection: Injection, limit_s: float) -> None:
+        self._lifecycle = lifecycle
+        self._injection = injection
+        self._limit_s = limit_s
+        self._is_first = threading.Lock()
+        self._ended: Future[None] = Future()
+        self._arguments: dict[FrameType, dict[str, Any]] = {}
+        self._experiment: Experiment | None = None
+        self.findings: list[Finding] = []
+        self.obstacle = NOT_MADE_AGAIN
+
+    def watch_arguments(self) -> None:
+        """Note the arguments with which this thread calls the function. This slows it down until the call begins."""
+        if sys.getprofile() is None and not self._is_first.locked():
+            sys.setprofile(self._on_event)
+
+    def close(self) -> None:
+        """Call it at the end of the test."""
+        self._stop_watching()
+        if self._experiment is not None:
+            self._experiment.close()
+
+    def _on_event(self, frame: FrameType, event: str, _: object) -> None:
+        callers = self._lifecycle.callers
+        is_new = event == "call" and callers.is_own_file(frame.f_code.co_filename) and frame not in self._arguments
+        if is_new and function_name(frame) == self._injection.operation:
+            self._arguments[frame] = arguments_at_entry(frame, callers.is_own_class)
+
+    def _stop_watching(self) -> None:
+        if sys.getprofile() == self._on_event:
+            sys.setprofile(None)
+
+    async def before_request(self, call: Call, *, blocks: bool) -> None:
+        """Repeat `call` if it is the expected one. `blocks` is true if its request comes from a synchronous client."""
+        if call == (self._injection.operation, self._injection.position) and self._is_first.acquire(blocking=False):
+            self._stop_watching()
+            try:
+                await self._repeat(call, blocks=blocks)
+            finally:
+                self._ended.set_result(None)
+        elif self._is_first.locked() and not self._ended.done() and not (blocks and asyncio._get_running_loop()):
+            # The test's concurrent requests would disturb the experiments.
+            await wait_for_any([self._ended], None, blocks=blocks)
+
+    async def _repeat(self, call: Call, *, blocks: bool) -> None:
+        shared, callers = self._lifecycle.shared, self._lifecycle.callers
+        frame = next(frame for frame, other in [*callers.calls.items()] if other == call)
+        is_async = bool(frame.f_code.co_flags & (inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR))
+        self._experiment = Experiment(
+            shared.call,
+            lambda region: shared.lasting.client_for(region=region),
+            blocks=blocks or not is_async,
+            limit_s=self._limit_s,
+            reads_consistently=True,
+        )
+        copy = partial(copy_of_call, frame, callers.is_own_class, self._arguments.get(frame, {}))
+        run = Run((), origins={} if callers.origins is None else callers.origins, source_of=callers.source_of)
+        self.findings, self.obstacle = await Repetition(self._experiment, self._injection, copy, run).results()
