@@ -28,7 +28,7 @@ OUTPUT_BYTES_KEPT: Final = 1 << 20
 _NODE_PRELOAD: Final = Path(__file__).with_name("node") / "callers.js"
 _COLORS: Final = re.compile(r"\x1b\[[0-9;]*m")
 # Test runners also quote source code, which may name errors that have not occurred.
-_ERROR: Final = re.compile(r"(Error|Exception)\w*'?:|[Ee]rror:")
+_ERROR: Final = re.compile(r"(Error|Exception)\w*'?( \[\w+\])?:|[Ee]rror:")
 _FAILED_TEST: Final = re.compile(r"\bFAIL|\bnot ok\b|[✕✖●]|\b[Ff]ail(ed|ure)\b")
 
 

@@ -43,6 +43,7 @@ class JavaScriptSuite:
         self._suite = Suite(report, self)
         self._clients = Clients()
         self._recorded: dict[str, _Recorded] = {}
+        self._missing: set[str] = set()
         # The running command, the tests that it is yet to run, and the test that is waiting
         self._command = ExitStack()
         self._wanted: set[str] = set()
@@ -92,7 +93,8 @@ class JavaScriptSuite:
         while by_test and (test := self._next_of(by_test)):
             yield from by_test.pop(test.name)
         self._finish()
-        self._report.leave_out("tests that the command did not run again", len(by_test))
+        self._missing.update(by_test)
+        yield from chain.from_iterable(by_test.values())
 
     def _next_of(self, wanted: Collection[str]) -> WaitingTest | None:
         """Go on to the next of the wanted tests. The command is started again if it is not going to run one."""
@@ -127,11 +129,12 @@ class JavaScriptSuite:
 
     def rerun(self, test: str, injection: Injection | None) -> Run:
         recorded, waiting = self._recorded[test], self._waiting
-        if waiting is None or waiting.is_lost:
-            self._waiting = None
+        if test not in self._missing and (waiting is None or waiting.is_lost):
             self.close()
-            if (waiting := self._next_of([test])) is None:
-                return Run((), obstacle="tests that the command did not run again")
+            waiting = self._next_of([test])
+        if waiting is None:
+            self._missing.add(test)
+            return Run((), obstacle="reruns of tests that the command did not run again, or gave another name")
         try:
             waiting.keep_items(recorded.regions)
         except TrizoneError as error:

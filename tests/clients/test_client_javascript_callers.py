@@ -1,4 +1,4 @@
-"""local/explore/callers.js names the lines that call the AWS SDK for JavaScript.
+"""local/explore/node/callers.js names the lines that call the AWS SDK for JavaScript.
 
 tests/npm_plugin runs it under vitest and jest, against a cluster that checks signatures.
 """
@@ -17,12 +17,12 @@ pytestmark = [
     pytest.mark.integration,
     pytest.mark.slow,
     pytest.mark.rotating(
-        "router/http", "tests/clients/conftest.py", "local/explore/callers.js", "tests/clients/javascript"
+        "router/http", "tests/clients/conftest.py", "local/explore/node", "tests/clients/javascript"
     ),
 ]
 
 SOURCE = Path(__file__).parent / "javascript"
-EXPLORE = Path(__file__).parents[2] / "local" / "explore"
+EXPLORE = Path(__file__).parents[2] / "local" / "explore" / "node"
 
 
 def test_each_request_has_the_line_that_sent_it(npm_packages: Callable[[Path], Path], tmp_path: Path) -> None:

@@ -74,7 +74,7 @@ def test_tables_last_for_a_file_if_asked(project: Project, secure: dict[str, str
 def test_requests_are_faulted_listed_and_printed_under_a_failure(
     project: Project, secure: dict[str, str], tool: str
 ) -> None:
-    preload = f'--require="{Path(__file__).parents[2] / "local" / "explore" / "callers.js"}"'
+    preload = f'--require="{Path(__file__).parents[2] / "local" / "explore" / "node" / "callers.js"}"'
     output = project.run(tool, "more/requests", status=1, NODE_OPTIONS=preload, **connecting(secure))
     assert re.search(r"1 failed\W+1 passed", output)
     [_, report] = output.split("Last DynamoDB requests\n")

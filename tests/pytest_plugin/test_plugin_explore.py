@@ -21,9 +21,7 @@ pytestmark = [
         "local/data_dir",
         "local/reset",
         "local/temporary",
-        "cli/explore.py",
         "examples",
-        "local/explore",
         "services/interception",
     ),
 ]
@@ -57,9 +55,9 @@ def marked(directory):
     """The lines with a comment that names their bug."""
     return {
         (f"{file.name}:{number}", match[1])
-        for file in directory.glob("*.*")
+        for file in directory.glob("*.py")
         for number, line in enumerate(file.read_text().splitlines(), start=1)
-        if (match := re.search(r"(?:#|//) bug: (\S+)", line))
+        if (match := re.search(r"# bug: (\S+)", line))
     }
 
 
@@ -87,17 +85,6 @@ def test_the_gift_cards_have_the_finding_that_the_readme_shows_and_none_when_fix
     assert shown[0] in printed
     assert ": 3 findings" in printed
     assert results_of(project, "pytest --trizone-explore --trizone-json=found.json -o pythonpath=fixed", 0) == []
-
-
-def test_the_javascript_example_is_explored_as_a_command(npm_packages, tmp_path):
-    project = copy_of(ROOT / "examples" / "explore", tmp_path) / "javascript"
-    (project / "node_modules").symlink_to(npm_packages(ROOT / "tests" / "clients" / "javascript") / "node_modules")
-    explore = "trizone explore --seed ../template.yaml --json found.json -- node {} --test tests/applications.test.js"
-    results = results_of(project, explore.format(""), 1)
-    assert places(results) == marked(project / "src")
-    replayed = run(project, results[0]["replay"])
-    assert (replayed.returncode, results[0]["description"] in replayed.stderr) == (1, True)
-    assert results_of(project, explore.format("--conditions=fixed"), 0) == []
 
 
 def test_repeated_calls_show_races_and_crashes_and_leave_correct_code_alone(tmp_path):

@@ -1,0 +1,115 @@
+"""`trizone explore` reruns the tests of vitest and jest one by one, and other commands as a whole."""
+
+import json
+import re
+import shlex
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.timeout(400),
+    pytest.mark.rotating("plugins", "local/explore", "cli/explore.py", "tests/npm_plugin", "examples/explore"),
+]
+
+ROOT = Path(__file__).parents[2]
+TS_JEST = json.dumps({"ts$": ["ts-jest", {"tsconfig": {"module": "commonjs", "isolatedModules": True}}]})
+COMMANDS = {
+    "vitest": ["node", "node_modules/vitest/vitest.mjs", "run"],
+    "jest": ["node", "node_modules/jest/bin/jest.js", "--testRegex=test.ts$", f"--transform={TS_JEST}"],
+}
+
+
+def run(project, command, **variables):
+    environment = project.environment | variables
+    ended = subprocess.run(command, cwd=project.path, env=environment, capture_output=True, text=True, check=False)
+    print(ended.stdout, ended.stderr)
+    project.wait_until_clean()
+    return ended
+
+
+def explore(project, *arguments, **variables):
+    ended = run(project, ["trizone", "explore", "--json=found.json", *arguments], **variables)
+    return ended, json.loads((project.path / "found.json").read_text())
+
+
+def bugs_in(directory):
+    """The number and the kind of each line with a comment that names its bug, by module."""
+    return {
+        file.stem: (number, match[1])
+        for file in directory.glob("*.*")
+        for number, line in enumerate(file.read_text().splitlines(), start=1)
+        if (match := re.search(r"(?:#|//) bug: (\S+)", line))
+    }
+
+
+def test_the_typescript_example_has_the_findings_of_the_python_one(project, npm_packages):
+    example = ROOT / "examples" / "explore"
+    modules = project.path / "node_modules"
+    (modules / "@aws-sdk").unlink()
+    (modules / "@aws-sdk").symlink_to(npm_packages(ROOT / "tests/clients/javascript") / "node_modules/@aws-sdk")
+    shutil.copy(example / "template.yaml", project.path.parent)
+    ignored = shutil.ignore_patterns("node_modules")
+    project.path = shutil.copytree(example / "javascript", project.path.with_name("example"), ignore=ignored)
+    modules.rename(project.path / "node_modules")
+    ended, report = explore(project, "--", *COMMANDS["vitest"])
+    assert (ended.returncode, [one["verdict"] for one in report["results"]]) == (1, ["finding"] * 14 + ["advice"])
+    bugs = bugs_in(project.path / "src")
+    assert {(one["line"], one["kind"]) for one in report["results"]} == {
+        (f"src/{name}.ts:{bugs[name][0]}", kind) for name, (_, kind) in bugs_in(example / "src").items()
+    }
+    ended, report = explore(project, "--", *COMMANDS["vitest"], "--mode=fixed")
+    assert (ended.returncode, report["results"]) == (0, [])
+
+
+@pytest.mark.parametrize(("project", "tool"), [("newest", "vitest"), ("oldest", "jest")], indirect=["project"])
+def test_awkward_tests_are_explored_or_named(project, tool):
+    shutil.copytree(Path(__file__).with_name("explored"), project.path / "explored")
+    (project.path / "trizone-accepted.txt").write_text("short-page Scan explored/shop.ts::countAll\n")
+    # A script's own NODE_OPTIONS replace those of `trizone explore`. CI=true would forbid writing the snapshot.
+    command = ["env", "NODE_OPTIONS=", *COMMANDS[tool], "explored"]
+    variables = {"OPTIONS": json.dumps({"reset": "file"}), "CI": "", "GITHUB_ACTIONS": ""}
+    ended, report = explore(project, "--", *command, **variables)
+    found = {one["name"]: one for one in report["results"] if one["verdict"] != "advice"}
+    assert {name: (one["verdict"], one["line"], one["test"].partition("::")[2]) for name, one in found.items()} == {
+        "lost-response UpdateItem explored/shop.ts::countVisit": (
+            "finding",
+            "explored/shop.ts:10",
+            "shop > counts a visit",
+        ),
+        "lost-response PutItem explored/shop.ts::register": (
+            "finding",
+            "explored/shop.ts:20",
+            "shop > registers a name",
+        ),
+        "race PutItem explored/shop.ts::deposit": ("finding", "explored/shop.ts:28", "shop > takes a deposit"),
+        "short-page Scan explored/shop.ts::countAll": ("accepted", "explored/shop.ts:40", "shop > counts the orders"),
+    }
+    assert found["lost-response PutItem explored/shop.ts::register"]["symptom"] == "ended its process"
+    assert report["left_out"] == {"tests that inject faults by themselves": 1, "tests that fail without a fault": 1}
+    assert (ended.returncode, "exploring the tests that have passed" in ended.stderr) == (1, True)
+    assert (project.path / "explored/__snapshots__/shop.test.ts.snap").read_text().count("exports[") == 1
+    race = found["race PutItem explored/shop.ts::deposit"]
+    replayed = run(project, shlex.split(race["replay"]), **variables)
+    assert (replayed.returncode, [row for row in race["requests"] if row not in replayed.stderr]) == (1, [])
+
+
+def test_another_command_is_explored_as_a_whole_and_its_failure_is_quoted(project):
+    (project.path / "pay.cjs").write_text(
+        """const { DynamoDB } = require("@aws-sdk/client-dynamodb");
+        require("node:assert").equal(process.env.AWS_ENDPOINT_URL, "http://127.0.0.1:9");
+        const order = { TableName: "orders", Key: { id: { S: "a" } }, UpdateExpression: "ADD n :n" };
+        new DynamoDB().updateItem({ ...order, ExpressionAttributeValues: { ":n": { N: "5" } }, ReturnValues: "ALL_NEW" })
+          .then(({ Attributes }) => require("node:assert").equal(Attributes.n.N, "5"));
+        """
+    )
+    ended, report = explore(project, "--seed=seed", "--other-services=http://127.0.0.1:9", "--", "node", "pay.cjs")
+    (finding,) = report["results"]
+    assert (ended.returncode, report["tests"], report["reruns"], finding["line"]) == (1, None, 1, "pay.cjs:4")
+    assert finding["symptom"] == "the command exited with status 1: AssertionError [ERR_ASSERTION]: '10' == '5'"
+    assert "run 1: lost-response" in ended.stderr
+    replayed = run(project, shlex.split(finding["replay"]))
+    assert (replayed.returncode, finding["description"] in replayed.stderr) == (1, True)
