@@ -110,18 +110,8 @@ def explore(
             with closing(JavaScriptSuite(report, runs.start, replay)) as suite:
                 first = runs.first(suite, report)
                 try:
-                    if report.tests is None:
-                        kinds = list(dict.fromkeys(fault or DEFAULT_KINDS))
-                        report.leave_out("repeated calls, which need trizone-test or pytest", int(REPEAT in kinds))
-                        Search(report, runs.rerun, replay).explore(first, kinds, runs.progress.show)
-                        report.leave_out("requests of one run that the log could not show", session.dropped)
-                    else:
-                        suite.explore(
-                            fault or _KINDS, runs.limit_s, runs.has_time if budget else None, runs.progress.update
-                        )
+                    runs.explore(suite, Search(report, runs.rerun, replay), first, fault, report)
                 finally:
-                    runs.progress.show("")
-                    report.seconds = round(runs.seconds, 3)
                     say("\n".join(report.lines()))
                     report.write(json_file, junit)
     except InvalidUsage as error:
@@ -139,26 +129,26 @@ class _Runs:
         self._budget_s = budget_s
         self._started_s = SystemClock.monotonic()
         self._usual_output = ""
-        self.limit_s = TIME_LIMIT_MARGIN_S
-        self.progress = _Progress()
+        self._limit_s = TIME_LIMIT_MARGIN_S
+        self._progress = _Progress()
 
     @property
-    def seconds(self) -> float:
+    def _seconds(self) -> float:
         """The time since the end of the first run, or since its start while it is running."""
         return SystemClock.monotonic() - self._started_s
 
-    def has_time(self) -> bool:
-        return self._budget_s is None or self.seconds < self._budget_s
+    def _has_time(self) -> bool:
+        return self._budget_s is None or self._seconds < self._budget_s
 
     def start(self, variables: Mapping[str, str]) -> QuietCommand:
         return QuietCommand(self._command, {**self._session.environment, **variables}, self._directory)
 
     def first(self, suite: JavaScriptSuite, report: Report) -> Run:
         """Afterwards, `report.tests` is None unless the command has reported tests to `suite`."""
-        self.progress.show("running the command without faults")
+        self._progress.show("running the command without faults")
         with self._session.recording(None) as requests:
-            failure, self._usual_output = suite.record(self.progress.update)
-        self.progress.show("")
+            failure, self._usual_output = suite.record(self._progress.update)
+        self._progress.show("")
         if failure:
             note("\n".join(map(printable, self._usual_output.expandtabs().splitlines()[-OUTPUT_LINES_SHOWN:])))
             if not report.tests:
@@ -167,16 +157,33 @@ class _Runs:
         if not requests and report.tests is None:
             hint = "make it use the endpoint in AWS_ENDPOINT_URL, or pass its port as --http-port"
             raise CommandError("the command sent no request to the cluster", hint=hint)
-        self.limit_s += TIME_LIMIT_FACTOR * self.seconds
+        self._limit_s += TIME_LIMIT_FACTOR * self._seconds
         self._started_s = SystemClock.monotonic()
         return run_of(requests, failure)
 
+    def explore(
+        self, suite: JavaScriptSuite, search: Search, first: Run, faults: list[str] | None, report: Report
+    ) -> None:
+        try:
+            if report.tests is None:
+                kinds = list(dict.fromkeys(faults or DEFAULT_KINDS))
+                report.leave_out("repeated calls, which need trizone-test or pytest", int(REPEAT in kinds))
+                search.explore(first, kinds, self._progress.show)
+            else:
+                has_time = self._has_time if self._budget_s else None
+                suite.explore(faults or _KINDS, self._limit_s, has_time, self._progress.update)
+        finally:
+            self._progress.show("")
+            report.seconds = round(self._seconds, 3)
+            if report.tests is None:
+                report.leave_out("requests of one run that the log could not show", self._session.dropped)
+
     def rerun(self, sweep: Sweep | None) -> Run:
-        if not self.has_time():
+        if not self._has_time():
             raise OutOfTime
         self._session.reset()
         with self._session.recording(sweep) as requests, closing(self.start({})) as command:
-            failure, output = command.wait(self.limit_s)
+            failure, output = command.wait(self._limit_s)
         return run_of(requests, failure, output, self._usual_output)
 
 

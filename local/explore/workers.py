@@ -27,6 +27,7 @@ from pytest_trizone.callers import INVOCATION_ID, TEST_PATH, Origin
 from pytest_trizone.clients import Clients
 from pytest_trizone.control import Control
 from pytest_trizone.errors import TrizoneError
+from pytest_trizone.explore.findings import Finding
 from pytest_trizone.explore.planning import Injection
 from pytest_trizone.explore.repeating import NOT_MADE_AGAIN, Repetition
 from pytest_trizone.explore.runs import Failure, Run
@@ -81,6 +82,9 @@ class WaitingTest:
         self._is_isolated = is_isolated
         self._has_run = False
         self._tables: Tables | None = None
+        # Of the current run
+        self._origins: dict[str, Origin] = {}
+        self._window: Window | None = None
 
     def keep_items(self, regions: Collection[str]) -> None:
         """Make every run start with the items of this moment, even without a reset. Raises TrizoneError."""
@@ -91,41 +95,48 @@ class WaitingTest:
             self._tables = tables
 
     def run(self, injection: Injection | None, limit_s: float | None = None, call_limit_s: float = CALL_S_MAX) -> Run:
-        origins: dict[str, Origin] = {}
-        run = Run((), origins=origins, source_of=source_of)
-        window, obstacle = None, ""
+        """Run the test once. If its worker hangs or dies, that is the run's failure."""
+        self._origins, self._window = {}, None
+        run = Run((), origins=self._origins, source_of=source_of)
         try:
             try:
                 self._prepare(limit_s)
-                window = Window(self._cluster.control.call, injection)
+                self._window = Window(self._cluster.control.call, injection)
             except TrizoneError as error:
-                obstacle = f"tests whose cluster could not be prepared, because {error}"
-            repeat = injection if injection and injection.repeats_call else None
-            self._channel.respond(repeat=repeat and {"name": repeat.operation, "number": repeat.position})
-            message, repeated, problem = self._channel.receive(limit_s), list[Any](), NOT_MADE_AGAIN if repeat else ""
-            if repeat and message["type"] == "repeat":
-                repeated, problem = self._repeat(repeat, run, origins, call_limit_s)
-                self._channel.respond()
-                message = self._channel.receive(limit_s)
-            origins |= {one["id"]: self._origin_of(one) for one in message["origins"]}
-            self.has_fake_timers |= bool(message.get("hasFakeTimers"))
-            closed, window = window, None
-            run = closed.close(run, has_own_faults=bool(message.get("hasFaults"))) if closed else run
-            self._channel.respond()
-            end = self._channel.receive(limit_s)
-            return replace(
-                run,
-                failure=failure_of(end["error"]) if "error" in end else None,
-                obstacle=obstacle
-                or run.obstacle
-                or problem
-                or "tests that skip themselves" * bool(end.get("isSkipped")),
-                allows_repeats=not message.get("noRepeats"),
-                repeated=repeated,
-            )
+                run = replace(run, obstacle=f"tests whose cluster could not be prepared, because {error}")
+            return self._follow(run, injection, limit_s, call_limit_s)
         except Lost as symptom:
             self.is_lost = True
-            return replace(window.close(run, has_own_faults=False) if window else run, failure=Failure(str(symptom)))
+            return replace(self._with_requests(run, has_own_faults=False), failure=Failure(str(symptom)))
+
+    def _follow(self, run: Run, injection: Injection | None, limit_s: float | None, call_limit_s: float) -> Run:
+        """Respond to `start`, and to the messages up to `end`. Raises Lost."""
+        repeat = injection if injection and injection.repeats_call else None
+        message = self._respond(limit_s, repeat=repeat and {"name": repeat.operation, "number": repeat.position})
+        obstacle = NOT_MADE_AGAIN if repeat else ""
+        if repeat and message["type"] == "repeat":
+            findings, obstacle = self._repeat(repeat, run, call_limit_s)
+            run, message = replace(run, repeated=findings), self._respond(limit_s)
+        for origin in message["origins"]:
+            self._note(origin)
+        self.has_fake_timers |= bool(message.get("hasFakeTimers"))
+        run = self._with_requests(run, has_own_faults=bool(message.get("hasFaults")))
+        end = self._respond(limit_s)
+        return replace(
+            run,
+            failure=failure_of(end["error"]) if "error" in end else None,
+            obstacle=run.obstacle or ("tests that skip themselves" if end.get("isSkipped") else obstacle),
+            allows_repeats=not message.get("noRepeats"),
+        )
+
+    def _respond(self, limit_s: float | None, **response: object) -> Json:
+        """Respond to the last message, and return the next one. Raises Lost."""
+        self._channel.respond(**response)
+        return self._channel.receive(limit_s)
+
+    def _with_requests(self, run: Run, *, has_own_faults: bool) -> Run:
+        window, self._window = self._window, None
+        return window.close(run, has_own_faults=has_own_faults) if window else run
 
     def release(self, limit_s: float | None, *, shows_result: bool) -> None:
         """Let the worker go on. Unless it `shows_result`, the framework sees no error."""
@@ -138,27 +149,23 @@ class WaitingTest:
         """Bring the worker to the start of a run. Raises Lost and TrizoneError."""
         has_run, self._has_run = self._has_run, True
         if has_run:
-            self._channel.respond(again=True, ignores=True)
-            self._channel.receive(limit_s)
+            self._respond(limit_s, again=True, ignores=True)
             if self._tables is not None:
                 self._tables.restore(self._tables.state())
                 self._cluster.control.call("settle")
 
-    def _origin_of(self, message: Json) -> Origin:
-        return origin_of(message, self.name.partition("::")[0], source_of)
+    def _note(self, origin: Json) -> None:
+        self._origins[origin["id"]] = origin_of(origin, self.name.partition("::")[0], source_of)
 
-    def _repeat(self, injection: Injection, run: Run, origins: dict[str, Origin], limit_s: float) -> Any:
-        cluster = self._cluster
-        experiment = Experiment(
-            cluster.control.call, cluster.client_for, blocks=True, limit_s=limit_s, reads_consistently=True
-        )
-        return complete(Repetition(experiment, injection, lambda: partial(self._call, origins, limit_s), run).results())
+    def _repeat(self, injection: Injection, run: Run, limit_s: float) -> tuple[list[Finding], str]:
+        control, client_for = self._cluster.control.call, self._cluster.client_for
+        experiment = Experiment(control, client_for, blocks=True, limit_s=limit_s, reads_consistently=True)
+        return complete(Repetition(experiment, injection, lambda: partial(self._call, limit_s), run).results())
 
-    def _call(self, origins: dict[str, Origin], limit_s: float) -> object:
+    def _call(self, limit_s: float) -> object:
         """Have the worker make a copy of its call, and return the result. This runs as a SteppedCall."""
         with closing(Listener()) as listener:
-            self._channel.respond(address=listener.address)
-            self._channel.receive(limit_s)
+            self._respond(limit_s, address=listener.address)
             channel, call = listener.accept(limit_s), CURRENT.get()
         if channel is None or call is None:
             raise Lost("did not make its call again")
@@ -168,7 +175,7 @@ class WaitingTest:
                 if message["type"] == "parameters":
                     call.on_parameters(message["operation"], parameters)
                 else:
-                    origins[message["origin"]["id"]] = self._origin_of(message["origin"])
+                    self._note(message["origin"])
                     headers = {"X-Amz-Target": message["target"], INVOCATION_ID: message["origin"]["id"]}
                     request = SimpleNamespace(headers=headers, body=message["body"].encode())
                     complete(call.before_request(message["region"], request, blocks=True))

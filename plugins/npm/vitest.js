@@ -56,8 +56,9 @@ function trizone(options = {}) {
     /** Lets an exploration see the calls into the application. @param {string} code @param {string} id */
     transform(code, id) {
       if (!process.env.TRIZONE_EXPLORER || !/^\/.*\.[cm]?[jt]sx?$/.test(id) || id.includes("/node_modules/")) return;
-      const watch = `globalThis.process?.[Symbol.for("trizone-test/watch")]?.(__vite_ssr_exports__, ${JSON.stringify(id)})`;
-      return { code: `${code}\n;typeof __vite_ssr_exports__ === "object" && ${watch};`, map: null };
+      const watch = 'globalThis.process?.[Symbol.for("trizone-test/watch")]';
+      const call = `${watch}?.(__vite_ssr_exports__, ${JSON.stringify(id)})`;
+      return { code: `${code}\n;typeof __vite_ssr_exports__ === "object" && ${call};`, map: null };
     },
     async closeBundle() {
       for (const listener of listeners.splice(0)) listener.close();

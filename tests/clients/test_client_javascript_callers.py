@@ -16,9 +16,7 @@ import pytest
 pytestmark = [
     pytest.mark.integration,
     pytest.mark.slow,
-    pytest.mark.rotating(
-        "router/http", "tests/clients/conftest.py", "local/explore/node", "tests/clients/javascript"
-    ),
+    pytest.mark.rotating("router/http", "tests/clients/conftest.py", "local/explore/node", "tests/clients/javascript"),
 ]
 
 SOURCE = Path(__file__).parent / "javascript"

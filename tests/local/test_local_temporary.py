@@ -11,7 +11,7 @@ from local.data_dir.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
 from local.settings.ports import PortClaims, free_ports
 from local.start.options import StartOptions
 from local.start.plans import plan_for, record_plan
-from local.temporary.environment import redirected
+from local.temporary.environment import redirected, with_other_services
 from local.temporary.settings import for_tests
 from services.triggers.names import Names
 from topology.settings.cluster import load_settings
@@ -154,3 +154,15 @@ def test_clusters_that_start_together_choose_different_ports(tmp_path):
         socket.create_server(("127.0.0.1", port)).close()
     with PortClaims() as later:
         assert choose(later) == port
+
+
+@pytest.mark.parametrize(("secret", "expected"), [("local", "minio"), ("of-root", "of-root")])
+def test_other_services_get_their_own_endpoint_and_keep_their_key_unless_the_cluster_checks_it(secret, expected):
+    given = {"AWS_ACCESS_KEY_ID": "minio", "AWS_SECRET_ACCESS_KEY": "minio", "HTTP_PROXY": "http://proxy.test"}
+    own = redirected(given, CLUSTER | {"AWS_SECRET_ACCESS_KEY": secret}, host="127.0.0.1", keeps_region=True)
+    result = with_other_services(own, given, "http://s3.test:9000")
+    assert (result["AWS_ENDPOINT_URL"], result["AWS_SECRET_ACCESS_KEY"]) == ("http://s3.test:9000", expected)
+    assert (result["AWS_ENDPOINT_URL_DYNAMODB"], result["NO_PROXY"]) == (
+        CLUSTER["AWS_ENDPOINT_URL"],
+        "127.0.0.1,s3.test",
+    )

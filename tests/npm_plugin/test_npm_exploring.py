@@ -101,14 +101,15 @@ def test_another_command_is_explored_as_a_whole_and_its_failure_is_quoted(projec
     (project.path / "pay.cjs").write_text(
         """const { DynamoDB } = require("@aws-sdk/client-dynamodb");
         require("node:assert").equal(process.env.AWS_ENDPOINT_URL, "http://127.0.0.1:9");
-        const order = { TableName: "orders", Key: { id: { S: "a" } }, UpdateExpression: "ADD n :n" };
-        new DynamoDB().updateItem({ ...order, ExpressionAttributeValues: { ":n": { N: "5" } }, ReturnValues: "ALL_NEW" })
+        const order = { TableName: "orders", Key: { id: { S: "a" } },
+                        UpdateExpression: "ADD n :n", ReturnValues: "ALL_NEW" };
+        new DynamoDB().updateItem({ ...order, ExpressionAttributeValues: { ":n": { N: "5" } } })
           .then(({ Attributes }) => require("node:assert").equal(Attributes.n.N, "5"));
         """
     )
     ended, report = explore(project, "--seed=seed", "--other-services=http://127.0.0.1:9", "--", "node", "pay.cjs")
     (finding,) = report["results"]
-    assert (ended.returncode, report["tests"], report["reruns"], finding["line"]) == (1, None, 1, "pay.cjs:4")
+    assert (ended.returncode, report["tests"], report["reruns"], finding["line"]) == (1, None, 1, "pay.cjs:5")
     assert finding["symptom"] == "the command exited with status 1: AssertionError [ERR_ASSERTION]: '10' == '5'"
     assert "run 1: lost-response" in ended.stderr
     replayed = run(project, shlex.split(finding["replay"]))

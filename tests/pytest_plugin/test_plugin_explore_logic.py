@@ -11,7 +11,7 @@ from types import SimpleNamespace
 from xml.etree import ElementTree
 
 import pytest
-from pytest_trizone.callers import Call, Callers, Origin, function_source, is_test_path, suspended_frames
+from pytest_trizone.callers import Call, Callers, Origin, is_test_path, suspended_frames
 from pytest_trizone.errors import InvalidUsage
 from pytest_trizone.explore.advice import results_without_faults
 from pytest_trizone.explore.findings import Finding, Problem, Verdict
@@ -22,9 +22,7 @@ from pytest_trizone.explore.runs import Failure, Run
 from pytest_trizone.explore.suite import Suite
 from pytest_trizone.explore.verdicts import judge
 from pytest_trizone.request_log import Request, last_requests
-
-from local.explore.running import run_of
-from local.explore.search import OutOfTime, Search, Sweep
+from pytest_trizone.sources import function_source
 
 pytestmark = pytest.mark.unit
 
@@ -453,7 +451,7 @@ def test_a_fault_that_hits_another_line_is_not_judged():
 def test_the_summary_says_what_the_budget_has_left_out():
     times = iter([True, False])
     assert (
-        "left out: reruns after the end of the budget or an interruption (1)"
+        "left out: reruns for lost-response, after the end of the budget or an interruption (1)"
         in explored(Script(), None, times.__next__).lines()
     )
 
@@ -705,63 +703,41 @@ def test_the_source_of_a_function_does_not_begin_at_a_mention_of_its_name(tmp_pa
     assert function_source(tmp_path, "a.py:4 in put") == text
 
 
-# --- Commands
+TYPESCRIPT = """export class Albums {
+  async delete(
+    ids: string[],
+  ): Promise<void> {
+    // first
+    for (const deleted of ids) {
+      await Promise.all(ids.map(async (id) => {
+        await send(id);
+      }));
+    }
+  }
+
+  find = (id: string) => send(id); // second
+}
+export function albums() {
+  // third
+  return {
+    list: async () => {
+      await send(); // fourth
+    },
+  };
+}
+"""
 
 
-def searched(rerun, shapes="abcd"):
-    report, sweeps = Report(), []
-
-    def run(sweep):
-        sweeps.append(sweep and "".join(sweep.shapes))
-        return rerun(sweep.shapes if sweep else ())
-
-    first = Run([write(shape=shape, caller="") for shape in shapes])
-    Search(report, run, str).explore(first, ["lost-response", "reorder"], lambda _: None)
-    return report, sweeps
-
-
-def lost(shapes):
-    return [replace(LOST, shape=shape, caller="", invocation_id=shape) for shape in shapes]
-
-
-def test_a_command_that_fails_is_bisected_over_its_shapes():
-    report, sweeps = searched(lambda shapes: Run(lost(shapes), FAILED if "c" in shapes else None))
-    assert sweeps == ["abcd", "ab", "cd", "c", "c", None, "d"]
-    assert [(one.replay, one.name) for one in report.of(FINDING)] == [("lost-response:c", "lost-response PutItem c")]
-
-
-def test_a_finding_in_the_log_needs_neither_a_failure_nor_a_bisection():
-    retry = write(invocation_id="b", changed=True)
-    report, sweeps = searched(lambda shapes: Run([*lost(shapes), retry]))
-    assert (sweeps, [one.problem for one in report.of(FINDING)]) == (["abcd", "b"], [Problem.APPLIED_TWICE])
-
-
-def test_a_command_that_always_fails_again_is_flaky():
-    report, _ = searched(lambda shapes: Run(lost(shapes), FAILED), "a")
-    assert (report.of(FINDING), len(report.of(Verdict.FLAKY))) == ([], 1)
-
-
-def test_a_shape_that_fails_only_once_in_a_bisection_is_flaky():
-    failures = iter([FAILED, FAILED])
-    report, _ = searched(lambda shapes: Run(lost(shapes), next(failures, None)), "ab")
-    assert (report.of(FINDING), len(report.of(Verdict.FLAKY))) == ([], 1)
-
-
-def test_a_command_stops_being_explored_at_its_budget():
-    def refuse(_):
-        raise OutOfTime
-
-    assert searched(refuse)[0].left_out == {"kinds of fault after the end of the budget or an interruption": 1}
-
-
-def test_only_a_new_error_in_the_output_shows_that_a_fault_was_passed_on():
-    usual = "TransactionCanceledException: expected, 12 ms\n"
-    quoted = "  if (error.name === 'TransactionCanceledException') return null;\n" + usual.replace("12", "7")
-    assert judge(run_of([CONFLICT], "status 1", quoted, usual)).verdict is FINDING
-    assert judge(run_of([CONFLICT], "status 1", "TransactionCanceledException: no", usual)).verdict is NOT_HANDLED
-
-
-def test_a_commands_token_is_checked():
-    assert Sweep.parse("reorder:0123abcd").shapes == ("0123abcd",)
-    with pytest.raises(ValueError, match="trizone explore"):
-        Sweep.parse("reorder:BatchGetItem:1")
+@pytest.mark.parametrize(
+    ("line", "words"),
+    [
+        ("7 in delete", ["first"]),
+        ("8 in <anonymous>", ["first"]),
+        ("13 in find", ["second"]),
+        ("19 in list", ["fourth"]),
+    ],
+)
+def test_the_source_of_a_typescript_function_is_found(tmp_path, line, words):
+    (tmp_path / "a.ts").write_text(TYPESCRIPT)
+    text = function_source(tmp_path, f"a.ts:{line}")
+    assert [word for word in ("first", "second", "third", "fourth") if word in text] == words

@@ -62,7 +62,8 @@ class Calls {
 
   #watchMembers(owner, file) {
     for (const [name, { value, writable }] of Object.entries(Object.getOwnPropertyDescriptors(owner))) {
-      if (writable && typeof value === "function" && name !== "constructor") owner[name] = this.watch(value, name, file);
+      const isMethod = writable && typeof value === "function" && name !== "constructor";
+      if (isMethod) owner[name] = this.watch(value, name, file);
     }
   }
 

@@ -67,7 +67,10 @@ async function repeat(channel, makeCopy) {
 }
 
 function toJson(value) {
-  const plain = (_, one) => (types.isSet(one) || types.isMap(one) ? [...one] : typeof one === "bigint" ? `${one}` : one);
+  const plain = (_, one) => {
+    if (types.isSet(one) || types.isMap(one)) return [...one];
+    return typeof one === "bigint" ? String(one) : one;
+  };
   try {
     return JSON.parse(JSON.stringify(value ?? null, plain));
   } catch {
@@ -78,7 +81,8 @@ function toJson(value) {
 function describe(error) {
   const { name = "Error", message = inspect(error), stack, cause } = Object(error);
   const text = stripVTControlCharacters(String(message));
-  return { name: String(name), text, line: framesIn(String(stack))[0]?.line, cause: `${cause?.name} ${cause?.message}` };
+  const line = framesIn(String(stack))[0]?.line;
+  return { name: String(name), text, line, cause: `${cause?.name} ${cause?.message}` };
 }
 
 hooks.onParameters = async (operation, { ClientRequestToken, IndexName }) =>
@@ -90,7 +94,8 @@ hooks.onRequest = async ({ headers, body }, stack, region) => {
   const id = headers["amz-sdk-invocation-id"];
   const origin = { id, ...stack, call: name && [name, number], served: served.getStore()?.number };
   if (channel) {
-    await channel.ask({ type: "request", origin, region, target: headers["x-amz-target"], body: `${Buffer.from(body)}` });
+    const target = headers["x-amz-target"];
+    await channel.ask({ type: "request", origin, region, target, body: Buffer.from(body).toString() });
   } else {
     test.origins.push(origin);
     test.hasFakeTimers ||= Boolean(test.global.setTimeout?.clock || test.global.setTimeout?._isMockFunction);
@@ -157,8 +162,8 @@ class FileExplorer {
     this.#channel = new Channel(settings.address, () => this.#isClosed || process.kill(process.pid, "SIGKILL"));
     const { TRIZONE_CONTROL_URL: url, AWS_CA_BUNDLE: caFile } = this.#global.process.env;
     const isIsolated = Boolean(this.#session?.resetsEachTest);
-    const { names } = await this.#channel.ask({ type: "file", names: [...this.#names.values()], url, caFile, isIsolated });
-    const selected = new Set(names);
+    const names = [...this.#names.values()];
+    const selected = new Set((await this.#channel.ask({ type: "file", names, url, caFile, isIsolated })).names);
     return (key) => selected.has(this.#names.get(key));
   }
 

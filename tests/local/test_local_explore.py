@@ -1,0 +1,166 @@
+"""How `trizone explore` searches a command's faults, and what it makes of the messages of JavaScript workers."""
+
+import socket
+from contextlib import closing
+from dataclasses import replace
+
+import pytest
+from pytest_trizone.callers import Call
+from pytest_trizone.explore.findings import Problem, Verdict
+from pytest_trizone.explore.report import OUT_OF_TIME, Report
+from pytest_trizone.explore.runs import Failure, Run
+from pytest_trizone.explore.verdicts import judge, logged_findings
+from pytest_trizone.request_log import Request
+
+from local.explore.channel import Listener, Lost
+from local.explore.messages import failure_of, origin_of
+from local.explore.running import run_of
+from local.explore.search import OutOfTime, Search, Sweep
+
+pytestmark = pytest.mark.unit
+
+FINDING, FAILED = Verdict.FINDING, Failure("status 1")
+ITEM = [{"table": "t", "key": {"id": {"S": "a"}}}]
+PUT = Request(operation="PutItem", tables=("t",), is_write=True, keys=ITEM, faults=("lost-response", "unprocessed"))
+
+
+def searched(rerun, shapes="abcd", runs_max=99):
+    """`rerun` gets the shapes on which a response is lost. Returns the report, and the sweep of each run."""
+    report, sweeps = Report(), []
+
+    def run(sweep):
+        if len(sweeps) == runs_max:
+            raise OutOfTime
+        sweeps.append(sweep and str(sweep).replace(",", "").removeprefix("lost-response:"))
+        return rerun(sweep.shapes if sweep and sweep.kind == "lost-response" else ())
+
+    first = Run([replace(PUT, shape=shape) for shape in shapes])
+    Search(report, run, str).explore(first, ["lost-response", "reorder", "unprocessed"], lambda _: None)
+    return report, sweeps
+
+
+def lost(shapes):
+    return [replace(PUT, shape=shape, invocation_id=shape, fault="lost-response") for shape in shapes]
+
+
+def failing_on_c(shapes):
+    return Run(lost(shapes), FAILED if "c" in shapes else None)
+
+
+def test_every_fault_is_tried_before_a_failure_is_bisected():
+    report, sweeps = searched(failing_on_c)
+    assert sweeps == ["abcd", "unprocessed:abcd", "ab", "cd", "c", "d", "c", None]
+    assert [(one.replay, one.name) for one in report.of(FINDING)] == [("lost-response:c", "lost-response PutItem c")]
+
+
+def test_a_finding_that_the_log_proves_needs_no_further_run():
+    retry = replace(PUT, invocation_id="b", changed=True)
+    report, sweeps = searched(lambda shapes: Run([*lost(shapes), retry]))
+    assert sweeps == ["abcd", "unprocessed:abcd"]
+    assert [(one.problem, one.replay) for one in report.of(FINDING)] == [(Problem.APPLIED_TWICE, "lost-response:b")]
+
+
+def test_a_proven_finding_does_not_hide_another_cause_of_the_failure():
+    retry = replace(PUT, invocation_id="b", changed=True)
+    report, _ = searched(lambda shapes: Run([*lost(shapes), retry], failing_on_c(shapes).failure))
+    assert [one.replay for one in report.of(FINDING)] == ["lost-response:b", "lost-response:c"]
+
+
+def test_a_command_that_fails_without_the_fault_too_is_flaky():
+    report, _ = searched(lambda shapes: Run(lost(shapes), FAILED), "a")
+    assert (report.of(FINDING), len(report.of(Verdict.FLAKY))) == ([], 1)
+
+
+def test_a_shape_that_fails_only_once_is_flaky():
+    failures = iter([FAILED, None, FAILED])
+    report, _ = searched(lambda shapes: Run(lost(shapes), next(failures, None)), "ab")
+    assert (report.of(FINDING), len(report.of(Verdict.FLAKY))) == ([], 1)
+
+
+def test_a_timeout_after_many_lost_responses_is_no_finding():
+    timeout = Failure("status 1: Error: Test timed out in 5000ms.")
+    report, _ = searched(lambda shapes: Run(lost(shapes * 30), timeout if shapes else None), "a")
+    assert (report.of(FINDING), len(report.left_out)) == ([], 1)
+
+
+def test_the_summary_names_what_the_budget_has_left_out():
+    assert searched(failing_on_c, runs_max=1)[0].left_out == {
+        f"kinds of request on which unprocessed was not tried, {OUT_OF_TIME}": 4,
+        f"kinds of request among which lost-response may make the command fail, {OUT_OF_TIME}": 4,
+    }
+
+
+@pytest.mark.parametrize(("caller", "findings"), [("tests/clean.ts:3 in clean", 1), ("app.ts:9 in retry", 0)])
+def test_the_clean_up_of_a_test_does_not_count_as_sending_an_entry_again(caller, findings):
+    batch = replace(PUT, operation="BatchWriteItem", caller="app.ts:5 in save")
+    dropped = replace(batch, fault="unprocessed", unprocessed=ITEM)
+    assert len(list(logged_findings(Run([dropped, replace(PUT, caller=caller), batch])))) == findings
+
+
+def test_only_a_new_error_in_the_output_shows_that_a_fault_was_passed_on():
+    conflict = [replace(PUT, fault="conflict")]
+    usual = "TransactionCanceledException: expected, 12 ms\n"
+    quoted = "  if (error.name === 'TransactionCanceledException') return null;\n" + usual.replace("12", "7")
+    assert judge(run_of(conflict, "status 1", quoted, usual)).verdict is FINDING
+    assert judge(run_of(conflict, "status 1", "TransactionCanceledException: no", usual)).verdict is Verdict.NOT_HANDLED
+
+
+@pytest.mark.parametrize(
+    ("output", "quoted"),
+    [
+        (
+            " ❯ a.test.ts (2 tests | 1 failed)\n FAIL  a.test.ts > pays\nAssertionError: 2",
+            "FAIL a.test.ts > pays: AssertionError: 2",
+        ),
+        ("ran 2 tests\n--- FAIL: TestPay (0.01s)\n    pay_test.go:9: got 2\nFAIL", "--- FAIL: TestPay (0.01s)"),
+        ("ran 2 tests\nthe balance is wrong\n\n", "the balance is wrong"),
+    ],
+)
+def test_a_failure_is_quoted_from_the_output(output, quoted):
+    assert run_of([], "status 1", output, "ran 1 tests").failure.summary == f"status 1: {quoted}"
+
+
+def test_a_commands_token_is_checked():
+    assert Sweep.parse("reorder:0123abcd").shapes == ("0123abcd",)
+    with pytest.raises(ValueError, match="trizone explore"):
+        Sweep.parse("reorder:BatchGetItem:1")
+
+
+def origin(*lines, **more):
+    frames = [{"line": line, "column": "1"} for line in lines]
+    return origin_of({"frames": frames, **more}, "checks.ts", lambda line: line.partition(":")[0])
+
+
+def test_a_callback_is_reported_as_the_function_that_contains_it():
+    found = origin("db.ts:5 in <anonymous>", "db.ts:4 in list", "api.ts:2 in get", "checks.ts:3 in t", call=["get", 2])
+    assert (found.source, found.path, found.call) == (
+        "application",
+        ("db.ts:4 in list", "api.ts:2 in get"),
+        Call("get", 2),
+    )
+
+
+def test_requests_of_test_code_are_told_apart_from_those_of_the_application():
+    assert [
+        origin(*lines).source for lines in (["checks.ts:3 in t"], ["test-utils.ts:1 in f", "checks.ts:3 in t"])
+    ] == ["test", "helper"]
+    assert origin("db.ts:4 in list", served=1).step != origin("db.ts:4 in list", served=2).step
+
+
+@pytest.mark.parametrize(("number", "is_crash"), [(1, True), (2, False)])
+def test_only_an_error_that_the_application_has_not_thrown_itself_is_a_crash(tmp_path, number, is_crash):
+    (file := tmp_path / "app.ts").write_text('return item.name;\nthrow new TypeError("no item");\n')
+    failure = failure_of({"name": "TypeError", "text": "no item", "cause": "", "line": f"{file}:{number} in f"})
+    assert (failure.is_crash, "item.name" in failure.summary) == (is_crash, is_crash)
+
+
+def test_a_listener_accepts_only_a_connection_with_its_secret_and_notices_a_silent_one():
+    with closing(Listener()) as listener:
+        address = "127.0.0.1", listener.address["port"]
+        with socket.create_connection(address) as stranger, socket.create_connection(address) as worker:
+            stranger.sendall(b'wrong\n{"from": "stranger"}\n')
+            worker.sendall(f'{listener.address["secret"]}\n{{"from": "worker"}}\n'.encode())
+            with closing(listener.accept(None)) as channel:
+                assert channel.receive(None) == {"from": "worker"}
+                with pytest.raises(Lost, match="did not finish"):
+                    channel.receive(0.01)
