@@ -168,7 +168,7 @@ class _Runs:
             if report.tests is None:
                 kinds = list(dict.fromkeys(faults or DEFAULT_KINDS))
                 report.leave_out("repeated calls, which need trizone-test or pytest", int(REPEAT in kinds))
-                search.explore(first, kinds, self._progress.show)
+                search.explore(first, kinds, lambda line: self._progress.show(line if self._has_time() else ""))
             else:
                 has_time = self._has_time if self._budget_s else None
                 suite.explore(faults or _KINDS, self._limit_s, has_time, self._progress.update)

@@ -125,8 +125,10 @@ class Injector:
             chosen.injected(shape)
         return chosen is not None
 
-    def _choose(self, operation: str, facts: RequestFacts, region: str = "", attempt: int = 1) -> _ActiveRule | None:
-        selecting = [one for one in self._rules.values() if one.selects(operation, facts, region, attempt)]
+    def _choose(
+        self, operation: str, facts: RequestFacts, region: str = "", attempt: int = 1, line: str = ""
+    ) -> _ActiveRule | None:
+        selecting = [one for one in self._rules.values() if one.selects(operation, facts, region, attempt, line)]
         is_held = self._holdback.is_held
         return next((one for one in selecting if one.rule.kind not in LAGGING or (one.is_lagging and is_held)), None)
 
@@ -156,7 +158,7 @@ class Injector:
         if (is_repeat and "ClientRequestToken" in request) or (call.client_write and call.client_write.is_repeat):
             # A retry must get its first attempt's result. A conflict would wrongly imply that nothing was committed.
             facts = replace(facts, faults=tuple(kind for kind in facts.faults if kind != "conflict"))
-        chosen = self._choose(call.operation, facts, call.region, call.attempt)
+        chosen = self._choose(call.operation, facts, call.region, call.attempt, call.calling_line)
         is_measured = facts.is_write and (is_redelivered or is_repeat)
         if chosen is None and not is_measured:
             self._operations.dispatch(call.target, call)
@@ -201,7 +203,7 @@ class Injector:
         is_injected, response = await self._effects.inject(chosen.rule, call, request, facts)
         if is_injected:
             call.fault = chosen.rule.kind
-            chosen.injected(facts.shape)
+            chosen.injected(facts.shape, call.calling_line)
             if chosen.is_lagging:
                 chosen.is_lagging = False
                 await self._release_unless_needed()

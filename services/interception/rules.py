@@ -141,10 +141,11 @@ class RuleState:
         self._writes += 1
         return self.rule.kind in LAGGING and self._writes > self.rule.skip_writes and not self.is_used_up
 
-    def selects(self, operation: str, facts: RequestFacts, region: str = "", attempt: int = 1) -> bool:
+    def selects(self, operation: str, facts: RequestFacts, region: str = "", attempt: int = 1, line: str = "") -> bool:
         """Return whether a request should get the fault. A request that matches the rule is counted either way."""
-        rule, is_spared = self.rule, facts.shape in self._spared
-        self._spared.discard(facts.shape)
+        rule, sender = self.rule, self._sender(facts.shape, line)
+        is_spared = sender in self._spared
+        self._spared.discard(sender)
         if not self._fits(operation, facts, region):
             return False
         self._matches += 1
@@ -165,7 +166,11 @@ class RuleState:
             and (not self._shapes or facts.shape in self._shapes)
         )
 
-    def injected(self, shape: str) -> None:
+    def injected(self, shape: str, line: str = "") -> None:
         self.injections += 1
         if self.rule.spare_retries and len(self._spared) < SHAPES_MAX:
-            self._spared.add(shape)
+            self._spared.add(self._sender(shape, line))
+
+    def _sender(self, shape: str, line: str) -> str:
+        """Exploration selects by shape, and must reach every calling line that sends one."""
+        return shape + line if self._shapes else shape

@@ -12,7 +12,9 @@ import pytest
 pytestmark = [
     pytest.mark.cluster,
     pytest.mark.timeout(400),
-    pytest.mark.rotating("plugins", "local/explore", "cli/explore.py", "tests/npm_plugin", "examples/explore"),
+    pytest.mark.rotating(
+        "plugins/npm", "local/explore", "cli/explore.py", "examples/explore/javascript", separate=True
+    ),
 ]
 
 ROOT = Path(__file__).parents[2]

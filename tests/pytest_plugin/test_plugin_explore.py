@@ -15,15 +15,7 @@ import pytest
 pytestmark = [
     pytest.mark.cluster,
     pytest.mark.timeout(600),
-    pytest.mark.rotating(
-        "plugins/pytest",
-        "local/control",
-        "local/data_dir",
-        "local/reset",
-        "local/temporary",
-        "examples",
-        "services/interception",
-    ),
+    pytest.mark.rotating("plugins/pytest", "examples/explore", "examples/gift_cards", "services/interception"),
 ]
 
 ROOT = Path(__file__).parents[2]
@@ -72,9 +64,6 @@ def test_each_bug_of_the_example_is_found_at_its_line_and_none_in_its_fixed_vers
     assert [one["verdict"] for one in results] == ["finding"] * 14 + ["advice"]
     (stale,) = [one for one in results if one["kind"] == "stale-read"]
     assert stale["symptom"] in run(project, stale["replay"]).stdout
-    for one in results:
-        if one["problem"] in ("swallowed", "limit-before-filter"):
-            assert one["description"] in run(project, one["replay"]).stdout
     assert results_of(project, "pytest --trizone-explore --trizone-json=found.json -o pythonpath=fixed", 0) == []
 
 

@@ -17,6 +17,7 @@ from pytest_trizone.explore.advice import results_without_faults
 from pytest_trizone.explore.findings import Finding, Problem, Verdict
 from pytest_trizone.explore.planning import Injection, Plan, repeat_positions, repeats_in, trials_in
 from pytest_trizone.explore.recording import Recording, time_limit
+from pytest_trizone.explore.replays import problem_of_replay
 from pytest_trizone.explore.report import Report, read_accepted
 from pytest_trizone.explore.runs import Failure, Run
 from pytest_trizone.explore.suite import Suite
@@ -207,6 +208,7 @@ def raising(text, **more):
 VERDICTS = {
     "an idempotent retry": (calls([LOST, write(invocation_id="i", changed=False)]), None),
     "applied twice": (calls([LOST, write(invocation_id="i", changed=True)]), (FINDING, Problem.APPLIED_TWICE)),
+    "a retry after another request's write": (calls([LOST, write(), write(invocation_id="i", changed=True)]), None),
     "own condition": (calls([LOST, REFUSED_RETRY], failure=FAILED), (FINDING, Problem.FAILED_OWN_CONDITION)),
     "a condition that the test has supplied": (
         Run([LOST, REFUSED_RETRY], **source("client.put_item(**request)", **raising(CONDITION))),
@@ -337,6 +339,29 @@ FILTERED = {"limit": 5, "expressions": {"filter": "a", "key_condition": "id = :i
 def test_a_limit_before_a_filter(changes, text, expected):
     run = calls([page(**FILTERED | changes)], **source(text))
     assert [one.verdict for one in results_without_faults(run)] == expected
+
+
+@pytest.mark.parametrize(
+    ("token", "run", "problem"),
+    [
+        (
+            "limit-before-filter:Scan:1",
+            calls([page(**FILTERED | {"operation": "Scan"})], **source("scan()")),
+            "applies its Limit before",
+        ),
+        ("limit-before-filter:Scan:1", calls([page()]), ""),
+        (
+            "failed-write:save:1",
+            Run((), repeated=[Finding(Problem.SWALLOWED, "conflict", write())]),
+            "never sent again",
+        ),
+        ("failed-write:save:1", Run((), obstacle="a hang"), "was left out (a hang)"),
+        ("lost-response:PutItem:1", calls([write()]), "was not injected"),
+    ],
+)
+def test_a_replay_fails_for_what_its_passing_test_has_missed(token, run, problem):
+    text = problem_of_replay(run, Injection.parse(token))
+    assert (problem in text, bool(text)) == (True, bool(problem))
 
 
 # --- Confirming

@@ -27,7 +27,7 @@ def selected(rule, requests):
     for position, (operation, request, *rest) in enumerate(requests):
         facts = facts_of(operation, request)
         if progress.selects(operation, facts, *rest):
-            progress.injected(facts.shape)
+            progress.injected(facts.shape, *rest[2:])
             found.append(position)
     return found
 
@@ -82,6 +82,11 @@ def test_retries_and_resends_can_be_spared():
     # A resend of one entry is no match, but it is the request that was to be spared.
     two, one = (("BatchGetItem", {"RequestItems": {"orders": {"Keys": [{}] * keys}}}) for keys in (2, 1))
     assert selected(rule | {"kind": "unprocessed"}, [two, one, two]) == [0, 2]
+
+
+def test_a_rule_for_shapes_reaches_each_line_that_sends_one():
+    rule = {"kind": "error", "count": 0, "spare_retries": True, "shapes": [facts_of(*PUT).shape]}
+    assert selected(rule, [(*PUT, "", 1, line) for line in ("a.ts:1", "b.ts:1", "b.ts:1")]) == [0, 1]
 
 
 def test_the_text_of_a_rule_has_no_control_characters():

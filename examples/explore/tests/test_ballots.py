@@ -12,7 +12,8 @@ import pytest
 @pytest.fixture(autouse=True)
 def trigger(trizone_cluster):  # noqa: ARG001 - the fixture points the command at the cluster
     trizone = shutil.which("trizone", path=sysconfig.get_path("scripts")) or "trizone"
-    subprocess.run([trizone, "trigger", "add", "Votes", f"{ballots.__file__}:handler", "--from-start"], check=True)
+    function = f"{ballots.__file__}:handler"
+    subprocess.run([trizone, "trigger", "add", "Votes", function, "--from-start", "--no-check"], check=True)
 
 
 def test_votes_are_counted():

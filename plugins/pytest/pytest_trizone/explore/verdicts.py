@@ -144,7 +144,10 @@ def _problem_of_retry(run: Run, at: int) -> Problem | None:
         retry = run.requests[later]
         if retry.invocation_id == lost.invocation_id if lost.invocation_id else retry.digest == lost.digest:
             if retry.changed:
-                return Problem.APPLIED_TWICE
+                # Any write changes its item again if another request has replaced or deleted it in the meantime.
+                between = (one for one in run.requests[at + 1 : later] if one.is_write and one.outcome == "ok")
+                is_disturbed = any(identities(one.keys) & identities(lost.keys) for one in between)
+                return None if is_disturbed and not lost.increments else Problem.APPLIED_TWICE
             if _FAILED_CONDITIONS.isdisjoint((retry.outcome, *retry.reasons)):
                 return None
             if lost.increments and any(_increments_again(one, lost) for one in run.rest_of_call(later)):
