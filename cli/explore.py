@@ -144,17 +144,22 @@ class _Runs:
         return QuietCommand(self._command, {**self._session.environment, **variables}, self._directory)
 
     def first(self, suite: JavaScriptSuite, report: Report) -> Run:
-        """Afterwards, `report.tests` is None unless the command has reported tests to `suite`."""
         self._progress.show("running the command without faults")
-        with self._session.recording(None) as requests:
-            failure, self._usual_output = suite.record(self._progress.update)
+        for wraps in (True, False):
+            with self._session.recording(None) as requests:
+                failure, self._usual_output = suite.record(self._progress.update, wraps=wraps)
+            # The wrappers around the application's exports can make a test fail, as when it compares functions.
+            if not (failure and wraps and suite.has_workers):
+                break
+            self._progress.show("the command has failed; running it again without watching its calls")
+            self._session.reset()
         self._progress.show("")
         if failure:
             note("\n".join(map(printable, self._usual_output.expandtabs().splitlines()[-OUTPUT_LINES_SHOWN:])))
             if not report.tests:
                 raise CommandError(f"without any fault, {failure}", hint="make it pass under `trizone run`")
             note(f"without any fault, {failure}; exploring the tests that have passed")
-        if not requests and report.tests is None:
+        if not requests and not suite.requests:
             hint = "make it use the endpoint in AWS_ENDPOINT_URL, or pass its port as --http-port"
             raise CommandError("the command sent no request to the cluster", hint=hint)
         self._limit_s += TIME_LIMIT_FACTOR * self._seconds
@@ -165,17 +170,18 @@ class _Runs:
         self, suite: JavaScriptSuite, search: Search, first: Run, faults: list[str] | None, report: Report
     ) -> None:
         try:
-            if report.tests is None:
+            if not suite.requests:
                 kinds = list(dict.fromkeys(faults or DEFAULT_KINDS))
                 report.leave_out("repeated calls, which need trizone-test or pytest", int(REPEAT in kinds))
                 search.explore(first, kinds, lambda line: self._progress.show(line if self._has_time() else ""))
             else:
+                report.leave_out("requests outside the tests", max(0, len(first.requests) - suite.requests))
                 has_time = self._has_time if self._budget_s else None
                 suite.explore(faults or _KINDS, self._limit_s, has_time, self._progress.update)
         finally:
             self._progress.show("")
             report.seconds = round(self._seconds, 3)
-            if report.tests is None:
+            if not suite.requests:
                 report.leave_out("requests of one run that the log could not show", self._session.dropped)
 
     def rerun(self, sweep: Sweep | None) -> Run:

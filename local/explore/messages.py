@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import linecache
+import re
 from collections.abc import Callable
 from enum import Enum
 from typing import Final
@@ -12,6 +13,10 @@ from pytest_trizone.explore.runs import Failure, first_line
 
 from runtime.json_type import Json
 
+_HEAD: Final = re.compile(
+    r"""\s*(?:[\w$]+\.(?P<method>\w+)\(\s*["'`](?P<route>[^"'`\s]+)"""
+    r"|(?:[a-z]+[ *]+)*(?:exports\.)?(?P<name>[\w$]+) *[(<:=])"
+)
 _ACCIDENTS: Final = ("TypeError", "RangeError", "ReferenceError", "SyntaxError")
 
 
@@ -38,19 +43,22 @@ def origin_of(message: Json, test_file: str, source_of: Callable[[str], str]) ->
     elif "served" in message:
         step = (f"HTTP request {message['served']}",)
     else:
-        step = (" ".join(f"{one['line']}:{one['column']}" for one in in_tests[source != "application" :]),)
+        # A helper in test code stands for the application, so its own line is no part of the step.
+        callers = in_tests if source == "application" else in_tests[1:]
+        step = (" ".join(f"{one['line']}:{one['column']}" for one in callers),)
     path = _named(inner, source_of) if source == "application" else ()
     is_paginated = bool(message.get("isPaginated"))
     return Origin(source, tuple(dict.fromkeys((lines[0], *inner))), step if step[0] else None, is_paginated, path, call)
 
 
 def _named(lines: list[str], source_of: Callable[[str], str]) -> tuple[str, ...]:
-    """Leave out recursion, and replace each anonymous function with the function that contains it."""
+    """Leave out recursion, and name each anonymous function after the route or the function that contains it."""
     kept: dict[str, str] = {}
-    for at, line in enumerate(lines):
-        is_callback = line.endswith(" in <anonymous>") and (kept or source_of(line) in map(source_of, lines[at + 1 :]))
-        if not is_callback:
-            kept.setdefault(place_of(line), line)
+    for line in lines:
+        if line.endswith(" in <anonymous>") and (head := _HEAD.match(source_of(line))):
+            name = f"{head['method']}({head['route']})" if head["route"] else head["name"]
+            line = line.replace("<anonymous>", name)
+        kept.setdefault(place_of(line), line)
     return tuple(kept.values())
 
 

@@ -68,7 +68,8 @@ def _in_test(injection: Injection, name: str, _: Session, launch: Launch) -> tup
         return list(filter(None, problems))
 
     has_ended = Event()
-    with closing(Workers("replay", Clients())) as workers, ThreadPoolExecutor(1) as pool:
+    workers = Workers("replay", Clients(), wraps=injection.repeats_call, keeps_timeouts=not injection.repeats_call)
+    with closing(workers), ThreadPoolExecutor(1) as pool:
         problems = pool.submit(direct)
         try:
             status = launch(workers.variables)

@@ -10,7 +10,7 @@ import re
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from pytest_trizone.explore.advice import results_without_faults
 from pytest_trizone.explore.findings import Finding, Problem, Verdict
@@ -23,10 +23,6 @@ from pytest_trizone.explore.verdicts import is_proven, judge, logged_findings
 DEFAULT_KINDS: Final = tuple(kind for kind in KINDS if kind not in STALE)
 RULE_S: Final = 86_400
 _TIMEOUT: Final = re.compile(r"timed out|time-?out (of|exceeded)|deadline exceeded", re.IGNORECASE)
-# Why a sweep is waiting, in the words of the summary
-NOT_TRIED: Final = "on which {} was not tried"
-NOT_LOCATED: Final = "among which {} may make the command fail"
-NOT_CONFIRMED: Final = "on which {} went wrong once, without a second run to confirm it"
 
 
 class OutOfTime(Exception):
@@ -61,13 +57,22 @@ class Sweep:
         return selection | {"lasting": True, "seconds": RULE_S}
 
 
+class _Step(NamedTuple):
+    """A run that is waiting."""
+
+    sweep: Sweep
+    # What the summary says if the run never happens
+    purpose: str
+    # What the previous run with this sweep has shown, if this run is to confirm it
+    doubtful: Finding | None = None
+
+
 class Search:
     def __init__(self, report: Report, rerun: Callable[[Sweep | None], Run], replay: Callable[[Sweep], str]) -> None:
         """`rerun` may raise OutOfTime. `replay` returns the command that repeats a run."""
         self._report = report
         self._run = rerun
         self._replay = replay
-        self._results: dict[Sweep, Finding] = {}
 
     def explore(self, first: Run, kinds: Sequence[str], show: Callable[[str], None]) -> None:
         """Run the command with each kind of fault. `first` is a run that passed without faults."""
@@ -80,28 +85,25 @@ class Search:
         planned = [(trial.injection.kind, trial.request.shape) for trials in plan.rounds() for trial in trials]
         sweeps = [Sweep(kind, tuple(dict.fromkeys(shape for one, shape in planned if one == kind))) for kind in kinds]
         # A run's follow-ups join the end of the queue, so every kind is tried before any is bisected.
-        queue = deque((sweep, NOT_TRIED) for sweep in sweeps if sweep.shapes)
+        queue = deque(_Step(one, f"kinds of request on which to try {one.kind}") for one in sweeps if one.shapes)
         try:
             while queue:
-                sweep, state = queue[0]
-                show(f"run {report.reruns + 1}: {sweep.kind}, with {len(queue) - 1} more waiting; {report.count()}")
-                queue.extend(self._try(sweep, is_repeat=state == NOT_CONFIRMED))
+                kind, waiting = queue[0].sweep.kind, len(queue) - 1
+                show(f"run {report.reruns + 1}: {kind}, with {waiting} more waiting; {report.count()}")
+                queue.extend(self._try(queue[0]))
                 queue.popleft()
         except OutOfTime:
             pass
         finally:
-            for sweep, state in queue:
-                report.leave_out(f"kinds of request {state.format(sweep.kind)}, {OUT_OF_TIME}", len(sweep.shapes))
+            for step in queue:
+                report.leave_out(f"{step.purpose}, {OUT_OF_TIME}", len(step.sweep.shapes))
 
-    def _try(self, sweep: Sweep, *, is_repeat: bool) -> list[tuple[Sweep, str]]:
-        """Inject the sweep's fault, report what the run proves, and return the sweeps that must follow.
-
-        `is_repeat` means that the sweep has a single shape, with which the previous run went wrong.
-        """
-        run = self._rerun(sweep)
+    def _try(self, step: _Step) -> list[_Step]:
+        """Inject the step's fault, report what the run proves, and return the steps that must follow."""
+        sweep, run = step.sweep, self._rerun(step.sweep)
         if (result := judge(run)) is None:
-            if is_repeat:
-                self._add_flaky(sweep, "had two different results with this fault")
+            if step.doubtful:
+                self._add_flaky(step.doubtful, "had two different results with this fault")
             return []
         logged = list(logged_findings(run))
         # An application that raises an error for unprocessed entries has not lost them, but which request was it?
@@ -110,37 +112,42 @@ class Search:
             symptom = result.symptom if len({one.request.shape for one in logged}) == 1 else ""
             replay = self._replay(Sweep(sweep.kind, (finding.request.shape,)))
             self._report.add(replace(finding, symptom=symptom, replay=replay))
-        others = tuple(shape for shape in sweep.shapes if shape not in {one.request.shape for one in proven})
-        if not others or (run.failure is None and logged == proven):
+        if run.failure is None and logged == proven:
             return []
         if len(sweep.shapes) == 1:
-            return self._conclude(sweep, run, result, is_repeat=is_repeat)
-        suspects = dict.fromkeys(one.request.shape for one in logged if one.request.shape in others)
-        rest = tuple(shape for shape in others if shape not in suspects)
-        parts = [rest] if proven or suspects else [rest[: len(rest) // 2], rest[len(rest) // 2 :]]
-        return [(Sweep(sweep.kind, part), NOT_LOCATED) for part in [*((one,) for one in suspects), *parts] if part]
+            return [] if proven else self._conclude(step, run, replace(result, replay=self._replay(sweep)))
+        purpose = f"kinds of request to bisect for {sweep.kind} ({result.symptom or result.description})"
+        return [_Step(Sweep(sweep.kind, part), purpose) for part in _parts(sweep.shapes, logged, proven) if part]
 
-    def _conclude(self, sweep: Sweep, run: Run, result: Finding, *, is_repeat: bool) -> list[tuple[Sweep, str]]:
-        """Report what a fault on a single shape has shown, or return the sweep that must confirm it."""
-        result = self._results[sweep] = replace(result, replay=self._replay(sweep))
+    def _conclude(self, step: _Step, run: Run, result: Finding) -> list[_Step]:
+        """Report what a fault on a single shape has shown, or return the step that must confirm it."""
         if result.verdict is not Verdict.FINDING:
             self._report.add(result)
         elif result.problem is Problem.FAILED and len(run.injections) > 1 and _TIMEOUT.search(result.symptom):
-            self._report.leave_out(f"kinds of request on which {sweep.kind} was so frequent that a test timed out")
-        elif not is_repeat:
-            return [(sweep, NOT_CONFIRMED)]
+            self._report.leave_out(f"kinds of request on which {result.kind} was so frequent that a test timed out")
+        elif step.doubtful is None:
+            return [_Step(step.sweep, f"runs to confirm a finding ({result.headline})", result)]
         elif result.problem is Problem.FAILED and (failure := self._rerun(None).failure):
-            self._add_flaky(sweep, f"also failed without the fault: {failure.summary}")
+            self._add_flaky(result, f"also failed without the fault: {failure.summary}")
         else:
             # Several source lines may send requests of the same shape, so report each of them.
             for finding in (result, *logged_findings(run)):
                 self._report.add(replace(finding, symptom=result.symptom, replay=result.replay))
         return []
 
-    def _add_flaky(self, sweep: Sweep, symptom: str) -> None:
-        self._report.add(replace(self._results[sweep], verdict=Verdict.FLAKY, symptom=symptom))
+    def _add_flaky(self, result: Finding, symptom: str) -> None:
+        self._report.add(replace(result, verdict=Verdict.FLAKY, symptom=symptom))
 
     def _rerun(self, sweep: Sweep | None) -> Run:
         run = self._run(sweep)
         self._report.reruns += 1
         return run
+
+
+def _parts(shapes: tuple[str, ...], logged: list[Finding], proven: list[Finding]) -> list[tuple[str, ...]]:
+    """Split the shapes of a run that went wrong. Those that the log suspects get a run each, and proven ones none."""
+    suspects = {finding.request.shape for finding in logged}.intersection(shapes)
+    if not suspects:
+        return [shapes[: len(shapes) // 2], shapes[len(shapes) // 2 :]]
+    doubtful = suspects - {finding.request.shape for finding in proven}
+    return [*((shape,) for shape in shapes if shape in doubtful), tuple(one for one in shapes if one not in suspects)]

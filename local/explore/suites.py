@@ -5,11 +5,12 @@ Invariant: a test is rerun inside its worker, so the command starts again only i
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace
-from itertools import chain
+from itertools import chain, product
+from typing import Final
 
 from pytest_trizone.clients import Clients
 from pytest_trizone.errors import TrizoneError
@@ -22,12 +23,16 @@ from local.explore.running import QuietCommand
 from local.explore.workers import WaitingTest, Workers
 from runtime.clock import SystemClock
 
+_NOT_REPEATABLE: Final = "repeats of writes that were not traced to a call of an exported function"
+
 
 @dataclass(frozen=True, slots=True)
 class _Recorded:
     duration_s: float
     regions: frozenset[str]
     has_fake_timers: bool
+    # Whether it has passed with wrappers around the application's exports
+    is_wrapped: bool
 
 
 class JavaScriptSuite:
@@ -44,6 +49,10 @@ class JavaScriptSuite:
         self._clients = Clients()
         self._recorded: dict[str, _Recorded] = {}
         self._missing: set[str] = set()
+        self._left_out: Counter[str] = Counter()
+        self.has_workers = False
+        # The number of requests that reported tests have sent. Without any, the command is no suite.
+        self.requests = 0
         # The running command, the tests that it is yet to run, and the test that is waiting
         self._command = ExitStack()
         self._wanted: set[str] = set()
@@ -51,26 +60,37 @@ class JavaScriptSuite:
         self._waiting: WaitingTest | None = None
         self._limit_s: float | None = None
 
-    def record(self, show: Callable[[str], None]) -> tuple[str, str]:
-        """Run the command without faults. Returns how it has failed ("" on success), and its last output."""
-        with closing(self):
-            command = self._launch("record", None)
-            for test in self._tests:
-                started_s = SystemClock.monotonic()
-                run = test.run(None)
-                duration_s = SystemClock.monotonic() - started_s
-                test.release(None, shows_result=True)
-                if not run.requests or test.name in self._recorded:
-                    continue
-                self._report.tests = self._report.tests or 0
-                if run.obstacle or run.failure:
-                    self._report.leave_out(run.obstacle or "tests that fail without a fault")
-                    continue
+    def record(self, show: Callable[[str], None], *, wraps: bool) -> tuple[str, str]:
+        """Run the command without faults. Returns how it has failed ("" on success), and its last output.
+
+        A second call adds the tests that have not passed before.
+        """
+        workers, command = self._launch("record", None, wraps=wraps)
+        seen, self._left_out, self.requests = set[str](), Counter(), 0
+        for test in self._tests:
+            started_s = SystemClock.monotonic()
+            run = test.run(None)
+            duration_s = SystemClock.monotonic() - started_s
+            test.release(None, shows_result=True)
+            self.has_workers, self.requests = True, self.requests + len(run.requests)
+            # The framework's own retry of a test does not count.
+            if not run.requests or test.name in seen:
+                continue
+            seen.add(test.name)
+            show(f"running the command without faults: test {len(seen)}")
+            if run.obstacle or run.failure:
+                self._left_out[run.obstacle or "tests that fail without a fault"] += 1
+            elif test.name not in self._recorded:
                 regions = frozenset(request.region for request in run.requests)
-                self._recorded[test.name] = _Recorded(duration_s, regions, test.has_fake_timers)
+                self._recorded[test.name] = _Recorded(duration_s, regions, test.has_fake_timers, wraps)
                 self._suite.record(test.name, run, duration_s)
-                show(f"running the command without faults: test {len(self._recorded)} has passed")
-            return command.wait(None)
+                writes = (one for one in run.requests if one.is_write and run.is_application(one))
+                self._report.leave_out(_NOT_REPEATABLE, sum(run.origin(one).call is None for one in writes))
+        self._report.tests = len(self._recorded) if self.requests else None
+        self._left_out += Counter({"tests that are concurrent or expected to fail": workers.unreported})
+        result = command.wait(None)
+        self.close()
+        return result
 
     def explore(
         self, kinds: Collection[str], limit_s: float, has_time: Callable[[], bool] | None, show: Callable[[str], None]
@@ -79,10 +99,13 @@ class JavaScriptSuite:
 
         def arrange(rounds: list[list[Trial]]) -> Iterator[Trial]:
             # With a budget, one more start of the command lets every combination come before any second test.
-            for part in (rounds,) if has_time is None else (rounds[:1], rounds[1:]):
-                yield from self._in_order_of_command(list(chain.from_iterable(part)))
+            parts = (rounds,) if has_time is None else (rounds[:1], rounds[1:])
+            for part, wraps in product(parts, (True, False)):
+                trials = [one for one in chain.from_iterable(part) if self._recorded[one.test].is_wrapped == wraps]
+                yield from self._in_order_of_command(trials)
 
         self._limit_s = limit_s
+        self._report.left_out |= self._left_out
         self._suite.explore(has_time or (lambda: True), show, kinds, arrange)
         self._finish()
 
@@ -101,7 +124,7 @@ class JavaScriptSuite:
         if not self._advance():
             self.close()
             self._wanted = set(wanted)
-            self._launch("explore", self._wanted)
+            self._launch("explore", self._wanted, wraps=any(self._recorded[one].is_wrapped for one in wanted))
             self._advance()
         return self._waiting
 
@@ -121,11 +144,12 @@ class JavaScriptSuite:
         self._advance()
         self.close()
 
-    def _launch(self, mode: str, wanted: Collection[str] | None) -> QuietCommand:
-        workers = self._command.enter_context(closing(Workers(mode, self._clients)))
+    def _launch(self, mode: str, wanted: Collection[str] | None, *, wraps: bool) -> tuple[Workers, QuietCommand]:
+        workers = Workers(mode, self._clients, wraps=wraps, keeps_timeouts=mode == "record")
+        self._command.callback(workers.close)
         command = self._command.enter_context(closing(self._start(workers.variables)))
         self._tests = self._command.enter_context(closing(workers.tests(wanted, command.is_running, self._limit_s)))
-        return command
+        return workers, command
 
     def rerun(self, test: str, injection: Injection | None) -> Run:
         recorded, waiting = self._recorded[test], self._waiting

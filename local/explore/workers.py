@@ -107,7 +107,10 @@ class WaitingTest:
             return self._follow(run, injection, limit_s, call_limit_s)
         except Lost as symptom:
             self.is_lost = True
-            return replace(self._with_requests(run, has_own_faults=False), failure=Failure(str(symptom)))
+            run = self._with_requests(run, has_own_faults=False)
+            if injection and injection.repeats_call:
+                return replace(run, obstacle=f"calls of {injection.operation}(), because its test then {symptom}")
+            return replace(run, failure=Failure(str(symptom)))
 
     def _follow(self, run: Run, injection: Injection | None, limit_s: float | None, call_limit_s: float) -> Run:
         """Respond to `start`, and to the messages up to `end`. Raises Lost."""
@@ -186,13 +189,19 @@ class WaitingTest:
 class Workers:
     """The workers of one run of a test command. Must be closed."""
 
-    def __init__(self, mode: str, clients: Clients) -> None:
-        """`mode` is "record" for the first run, "explore" for reruns, or "replay"."""
+    def __init__(self, mode: str, clients: Clients, *, wraps: bool, keeps_timeouts: bool) -> None:
+        """`mode` is "record" for the first run, "explore" for reruns, or "replay".
+
+        Calls can be repeated only if a worker `wraps` the application's exports.
+        """
         self._listener = Listener()
         self._clients = clients
         settings = {"module": str(_MODULE), "address": self._listener.address, "testPath": TEST_PATH.pattern}
+        options = {"mode": mode, "wraps": wraps, "keepsTimeouts": keeps_timeouts}
         # The command's environment needs these.
-        self.variables = {"TRIZONE_EXPLORER": json.dumps(settings | {"mode": mode})}
+        self.variables = {"TRIZONE_EXPLORER": json.dumps(settings | options)}
+        # The number of tests that are concurrent or expected to fail
+        self.unreported = 0
 
     def tests(
         self, wanted: Collection[str] | None, is_running: Callable[[], bool], limit_s: float | None = None
@@ -209,6 +218,7 @@ class Workers:
                 if names and not file["isIsolated"]:
                     names = file["names"][: file["names"].index(names[-1]) + 1]
                 channel.respond(names=names)
+                self.unreported += file["others"]
                 with closing(Cluster(file, self._clients)) as cluster:
                     test = None
                     while test is None or not test.is_lost:

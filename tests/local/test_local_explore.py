@@ -40,7 +40,7 @@ def searched(rerun, shapes="abcd", runs_max=99):
 
 
 def lost(shapes):
-    return [replace(PUT, shape=shape, invocation_id=shape, fault="lost-response") for shape in shapes]
+    return [replace(PUT, shape=shape, invocation_id=shape, fault="lost-response", keys=()) for shape in shapes]
 
 
 def failing_on_c(shapes):
@@ -85,8 +85,8 @@ def test_a_timeout_after_many_lost_responses_is_no_finding():
 
 def test_the_summary_names_what_the_budget_has_left_out():
     assert searched(failing_on_c, runs_max=1)[0].left_out == {
-        f"kinds of request on which unprocessed was not tried, {OUT_OF_TIME}": 4,
-        f"kinds of request among which lost-response may make the command fail, {OUT_OF_TIME}": 4,
+        f"kinds of request on which to try unprocessed, {OUT_OF_TIME}": 4,
+        f"kinds of request to bisect for lost-response (status 1), {OUT_OF_TIME}": 4,
     }
 
 
@@ -126,18 +126,25 @@ def test_a_commands_token_is_checked():
         Sweep.parse("reorder:BatchGetItem:1")
 
 
+HEADS = {"db.ts": "  private async list(ids) {", "app.t": 'app.post("/pay", async () => {'}
+
+
 def origin(*lines, **more):
     frames = [{"line": line, "column": "1"} for line in lines]
-    return origin_of({"frames": frames, **more}, "checks.ts", lambda line: line.partition(":")[0])
+    return origin_of({"frames": frames, **more}, "checks.ts", lambda line: HEADS.get(line[:5], ""))
 
 
 def test_a_callback_is_reported_as_the_function_that_contains_it():
     found = origin("db.ts:5 in <anonymous>", "db.ts:4 in list", "api.ts:2 in get", "checks.ts:3 in t", call=["get", 2])
     assert (found.source, found.path, found.call) == (
         "application",
-        ("db.ts:4 in list", "api.ts:2 in get"),
+        ("db.ts:5 in list", "api.ts:2 in get"),
         Call("get", 2),
     )
+
+
+def test_an_anonymous_handler_is_named_after_its_route():
+    assert origin("app.ts:5 in <anonymous>").path == ("app.ts:5 in post(/pay)",)
 
 
 def test_requests_of_test_code_are_told_apart_from_those_of_the_application():

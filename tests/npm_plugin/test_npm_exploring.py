@@ -71,30 +71,32 @@ def test_the_typescript_example_has_the_findings_of_the_python_one(project, npm_
 def test_awkward_tests_are_explored_or_named(project, tool):
     shutil.copytree(Path(__file__).with_name("explored"), project.path / "explored")
     (project.path / "trizone-accepted.txt").write_text("short-page Scan explored/shop.ts::countAll\n")
-    # A script's own NODE_OPTIONS replace those of `trizone explore`. CI=true would forbid writing the snapshot.
-    command = ["env", "NODE_OPTIONS=", *COMMANDS[tool], "explored"]
-    variables = {"OPTIONS": json.dumps({"reset": "file"}), "CI": "", "GITHUB_ACTIONS": ""}
+    # A script's own NODE_OPTIONS replace those of `trizone explore`.
+    command = ["env", "NODE_OPTIONS=", *COMMANDS[tool], "explored", "-u"]
+    variables = {"OPTIONS": json.dumps({"reset": "file"})}
     ended, report = explore(project, "--", *command, **variables)
-    found = {one["name"]: one for one in report["results"] if one["verdict"] != "advice"}
-    assert {name: (one["verdict"], one["line"], one["test"].partition("::")[2]) for name, one in found.items()} == {
-        "lost-response UpdateItem explored/shop.ts::countVisit": (
-            "finding",
-            "explored/shop.ts:10",
-            "shop > counts a visit",
-        ),
-        "lost-response PutItem explored/shop.ts::register": (
-            "finding",
-            "explored/shop.ts:20",
-            "shop > registers a name",
-        ),
-        "race PutItem explored/shop.ts::deposit": ("finding", "explored/shop.ts:28", "shop > takes a deposit"),
-        "short-page Scan explored/shop.ts::countAll": ("accepted", "explored/shop.ts:40", "shop > counts the orders"),
+    found = {
+        one["name"].replace("explored/shop.ts", ""): one for one in report["results"] if one["verdict"] != "advice"
     }
-    assert found["lost-response PutItem explored/shop.ts::register"]["symptom"] == "ended its process"
-    assert report["left_out"] == {"tests that inject faults by themselves": 1, "tests that fail without a fault": 1}
+    assert {name: (one["verdict"], one["line"], one["test"].rpartition(" > ")[2]) for name, one in found.items()} == {
+        "lost-response UpdateItem ::countVisit": ("finding", "explored/shop.ts:10", "counts a visit"),
+        "lost-response PutItem ::register": ("finding", "explored/shop.ts:20", "registers a name"),
+        "race PutItem ::deposit": ("finding", "explored/shop.ts:28", "takes a deposit"),
+        "crash PutItem ::ship": ("finding", "explored/shop.ts:53", "ships once"),
+        "short-page Scan ::countAll": ("accepted", "explored/shop.ts:40", "counts the orders"),
+    }
+    assert found["lost-response PutItem ::register"]["symptom"] == "ended its process"
+    assert report["left_out"] == {
+        "tests that inject faults by themselves": 1,
+        "tests that fail without a fault": 1,
+        "tests that are concurrent or expected to fail": 1,
+        "requests outside the tests": 1,
+        "calls of register(), because its test then ended its process": 1,
+    }
     assert (ended.returncode, "exploring the tests that have passed" in ended.stderr) == (1, True)
-    assert (project.path / "explored/__snapshots__/shop.test.ts.snap").read_text().count("exports[") == 1
-    race = found["race PutItem explored/shop.ts::deposit"]
+    snapshots = (project.path / "explored/__snapshots__/shop.test.ts.snap").read_text()
+    assert re.findall(r"exports.* = (.*);", snapshots) == ["`2`"]
+    race = found["race PutItem ::deposit"]
     replayed = run(project, shlex.split(race["replay"]), **variables)
     assert (replayed.returncode, [row for row in race["requests"] if row not in replayed.stderr]) == (1, [])
 

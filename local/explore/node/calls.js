@@ -5,6 +5,9 @@ const { readFileSync } = require("node:fs");
 const { types } = require("node:util");
 const { callingFile } = require("./stacks.js");
 
+// Further calls of a function in one test are not watched, because reading the stack takes time.
+const CALLS_MAX = 100;
+
 const isObject = (value) => typeof value === "object" && value !== null;
 const isPlain = (value) => isObject(value) && !Object.getPrototypeOf(Object.getPrototypeOf(value) ?? value);
 const isClass = (value) => typeof value === "function" && Function.prototype.toString.call(value).startsWith("class");
@@ -75,16 +78,18 @@ class Calls {
   }
 
   #call(name, file, target, receiver, args) {
-    if (this.current || !this.#isTest(callingFile())) return Reflect.apply(target, receiver, args);
-    const number = this.#counts.set(name, (this.#counts.get(name) ?? 0) + 1).get(name);
-    const run = (values, more) => this.#run({ name, number, ...more }, file, () => target.apply(receiver, values));
+    const number = (this.#counts.get(name) ?? 0) + 1;
+    const invoke = (values) => Reflect.apply(target, receiver, values);
+    if (this.current || number > CALLS_MAX || !this.#isTest(callingFile())) return invoke(args);
+    this.#counts.set(name, number);
+    // The result of a factory has further functions of the application.
+    const watch = (result) => (args.includes(result) ? result : this.watch(result, name, file));
+    const run = (values, more) => this.#run({ name, number, ...more }, () => invoke(values), watch);
     const ready = this.#beforeCall({ name, number }, (more) => run(copy(args), more));
     return ready ? ready.then(() => run(args)) : run(args);
   }
 
-  #run(call, file, invoke) {
-    // The result of a factory has further functions of the application.
-    const watch = (result) => this.watch(result, call.name, file);
+  #run(call, invoke, watch) {
     let isPending = false;
     try {
       const result = this.#current.run(call, invoke);

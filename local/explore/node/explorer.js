@@ -14,21 +14,28 @@ const { framesIn, ownPath } = require("./stacks.js");
 const settings = JSON.parse(process.env.TRIZONE_EXPLORER);
 const TEST_PATH = new RegExp(settings.testPath);
 const NEVER = new Promise(() => {});
+// A dead call that keeps catching the error of its requests is left waiting after this many.
+const REFUSALS_MAX = 100;
 
-// Each message gets one response. If there is none, because a repeated call must die, its sender waits forever.
+// Each message gets one response. Once the other side has closed the connection, `ask` fails.
 class Channel {
   #waiting = [];
+  #refusals = 0;
   #socket;
 
   constructor({ port, secret }, onClose = () => {}) {
-    this.#socket = net.connect({ host: "127.0.0.1", port, noDelay: true }).on("close", onClose);
+    this.#socket = net.connect({ host: "127.0.0.1", port, noDelay: true }).on("error", () => {});
+    this.#socket.on("close", onClose).on("close", () => this.#waiting.splice(0).forEach((resolve) => resolve()));
     createInterface(this.#socket).on("line", (line) => this.#waiting.shift()(JSON.parse(line))).on("error", () => {});
-    this.#socket.on("error", () => {}).write(`${secret}\n`);
+    this.#socket.write(`${secret}\n`);
   }
 
-  ask(message) {
+  async ask(message) {
     this.#socket.write(`${JSON.stringify(message)}\n`);
-    return new Promise((resolve) => this.#waiting.push(resolve));
+    const response = this.#socket.destroyed ? undefined : await new Promise((resolve) => this.#waiting.push(resolve));
+    if (response) return response;
+    if (++this.#refusals > REFUSALS_MAX) await NEVER;
+    throw new Error("trizone explore has stopped this call, as if its process had died");
   }
 
   close() {
@@ -62,7 +69,8 @@ async function repeat(channel, makeCopy) {
     const own = new Channel(address);
     (async () => ({ value: toJson(await makeCopy({ channel: own })) }))()
       .catch((error) => ({ error: describe(error).name }))
-      .then((outcome) => own.ask({ type: "outcome", ...outcome }));
+      .then((outcome) => own.ask({ type: "outcome", ...outcome }))
+      .catch(() => {});
   }
 }
 
@@ -104,9 +112,10 @@ hooks.onRequest = async ({ headers, body }, stack, region) => {
   }
 };
 
-const isApplication = (file) => /\.[cm]?[jt]sx?$/.test(ownPath(file)) && !TEST_PATH.test(ownPath(file));
+const isApplication = (file) =>
+  settings.wraps && /\.[cm]?[jt]sx?$/.test(ownPath(file)) && !TEST_PATH.test(ownPath(file));
 
-// For jest. Compilers make exports read-only, so the module is replaced instead of changed.
+// For jest. Compilers make exports read-only, so a compiled ES module is replaced instead of changed.
 const modules = new WeakMap();
 hooks.onModule = (loaded, resolve) => {
   if (Object(loaded) !== loaded) return;
@@ -120,7 +129,10 @@ hooks.onModule = (loaded, resolve) => {
 
 function watchedModule(loaded, file) {
   if (!isApplication(file)) return loaded;
-  if (!isPlain(loaded)) return calls.watch(loaded, "default", file);
+  if (!loaded.__esModule) {
+    if (isPlain(loaded)) for (const [name, value] of Object.entries(loaded)) calls.watch(value, name, file);
+    return calls.watch(loaded, "default", file);
+  }
   return new Proxy(loaded, {
     get(_, name) {
       const { writable, configurable, get } = Object.getOwnPropertyDescriptor(loaded, name) ?? {};
@@ -150,8 +162,9 @@ class FileExplorer {
     [this.#file, this.#global, this.#session] = [ownPath(file), global, session];
   }
 
-  // `tests` maps each test to its titles. Resolves to a function that says whether a test is to run.
-  async select(tests) {
+  // `tests` maps each test to its titles. `others` is the number of tests that cannot be explored.
+  // Resolves to a function that says whether a test is to run.
+  async select(tests, others) {
     const counts = new Map();
     for (const [key, titles] of tests) {
       const name = `${this.#file}::${titles.join(" > ")}`;
@@ -163,7 +176,7 @@ class FileExplorer {
     const { TRIZONE_CONTROL_URL: url, AWS_CA_BUNDLE: caFile } = this.#global.process.env;
     const isIsolated = Boolean(this.#session?.resetsEachTest);
     const names = [...this.#names.values()];
-    const selected = new Set((await this.#channel.ask({ type: "file", names, url, caFile, isIsolated })).names);
+    const selected = new Set((await this.#channel.ask({ type: "file", names, others, url, caFile, isIsolated })).names);
     return (key) => selected.has(this.#names.get(key));
   }
 
@@ -204,4 +217,4 @@ class FileExplorer {
   }
 }
 
-module.exports = { FileExplorer, mode: settings.mode, watchExports };
+module.exports = { FileExplorer, mode: settings.mode, keepsTimeouts: settings.keepsTimeouts, watchExports };

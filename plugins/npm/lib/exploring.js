@@ -2,9 +2,9 @@
 
 // The command names a module of its own, so that both ends of the connection have the same version.
 const explorer = process.env.TRIZONE_EXPLORER && require(JSON.parse(process.env.TRIZONE_EXPLORER).module);
-const isRerun = Boolean(explorer) && explorer.mode !== "record";
+const isRerun = explorer?.mode !== "record";
 const KEY = Symbol.for("trizone-test/explorer");
-// In a rerun, `trizone explore` limits the time instead of the framework.
+// Unless the explorer `keepsTimeouts`, it limits the time instead of the framework.
 const NO_TIMEOUT_MS = 2 ** 30;
 
 /**
@@ -21,11 +21,12 @@ function* testsIn(group, titles = []) {
 
 /**
  * Skips the tests and groups that are not needed, and returns the tests to report.
- * @param {any} file @param {any} root
+ * @param {any} file @param {any} root @param {string} [project] its name, if several projects may run the file
  */
-async function select(file, root) {
-  const tests = [...testsIn(root)].filter(([test]) => !test.concurrent && !test.failing && !test.fails);
-  const isSelected = await file.select(tests);
+async function select(file, root, project) {
+  const all = [...testsIn(root, project ? [project] : [])];
+  const tests = all.filter(([test]) => !test.concurrent && !test.failing && !test.fails);
+  const isSelected = await file.select(tests, all.length - tests.length);
   /** @param {any} node */
   const prune = (node) => {
     const children = node.children ?? node.tasks;
@@ -45,11 +46,13 @@ const withExploration = (Base) => !explorer ? Base : class extends Base {
   #originals = new Map();
   #isStarted = false;
   #path;
+  #project;
 
-  /** @param {unknown} config @param {any} context */
+  /** @param {any} config @param {any} context */
   constructor(config, context) {
     super(config, context);
     this.#path = context.testPath;
+    this.#project = (config.projectConfig ?? config).displayName?.name;
   }
 
   async setup() {
@@ -63,7 +66,8 @@ const withExploration = (Base) => !explorer ? Base : class extends Base {
     const { name, hook } = event;
     const test = event.test ?? state.currentlyRunningTest;
     if (name === "run_start") {
-      for (const one of await select(this.#file, state.rootDescribeBlock)) this.#originals.set(one, one);
+      for (const one of await select(this.#file, state.rootDescribeBlock, this.#project)) this.#originals.set(one, one);
+      if (isRerun && this.#snapshots) this.#snapshots._updateSnapshot = "none";
     }
     const step = name === "hook_start" ? hook.type : name;
     if (this.#originals.has(test)) {
@@ -71,11 +75,15 @@ const withExploration = (Base) => !explorer ? Base : class extends Base {
         this.#isStarted = true;
         await this.#file.start(this.#originals.get(test));
       }
-      if (isRerun) Object.assign(hook ?? test, { timeout: NO_TIMEOUT_MS });
+      if (!explorer.keepsTimeouts) Object.assign(hook ?? test, { timeout: NO_TIMEOUT_MS });
       if (step === "afterEach") await this.#file.stop();
       if (step === "test_done") await this.#end(test);
     }
     await super.handleTestEvent?.(event, state);
+  }
+
+  get #snapshots() {
+    return this.global[Symbol.for("$$jest-matchers-object")]?.state.snapshotState;
   }
 
   /** @param {any} test */
@@ -84,8 +92,9 @@ const withExploration = (Base) => !explorer ? Base : class extends Base {
     const { again, ignores } = await this.#file.end(test.errors.map((/** @type {unknown} */ one) => [one].flat()[0]));
     if (ignores) test.errors = [];
     if (!again) return;
-    // Otherwise, the rerun would number its snapshots differently, and write new ones.
-    this.global[Symbol.for("$$jest-matchers-object")]?.state.snapshotState?.clear();
+    // The rerun must not continue the counts of this run.
+    this.#snapshots?.clear();
+    this.moduleMocker?.clearAllMocks();
     const rerun = { ...test, errors: [] };
     this.#originals.set(rerun, this.#originals.get(test));
     test.parent.children.splice(test.parent.children.indexOf(test) + 1, 0, rerun);
@@ -97,16 +106,23 @@ const withExploration = (Base) => !explorer ? Base : class extends Base {
   }
 };
 
+/** Call it before vitest collects the tests of a file. @param {any} vi */
+function prepareVitest(vi) {
+  Reflect.set(process, Symbol.for("trizone-test/watch"), explorer.watchExports);
+  if (!explorer.keepsTimeouts) vi.setConfig({ testTimeout: NO_TIMEOUT_MS, hookTimeout: NO_TIMEOUT_MS });
+  if (isRerun) Reflect.get(globalThis, "__vitest_worker__").config.snapshotOptions.updateSnapshot = "none";
+}
+
 /**
  * Makes a vitest file take part in an exploration, once its tests have been collected. Resolves to a function to call
  * with each test after its reset, which in turn resolves to a function that ends the test.
- * @param {any} root @param {unknown} session @param {(suite: unknown) => any} hooksOf
+ * @param {any} root @param {unknown} session @param {(suite: unknown) => any} hooksOf @param {any} vi
  */
-async function exploreInVitest(root, session, hooksOf) {
+async function exploreInVitest(root, session, hooksOf, vi) {
   const file = new explorer.FileExplorer(root.filepath, globalThis, session);
   Reflect.set(globalThis, KEY, file);
   hooksOf(root).afterAll.unshift(() => file.close());
-  const tests = new Set(await select(file, root));
+  const tests = new Set(await select(file, root, root.projectName));
   for (const { afterEach } of new Set([...tests].map((test) => hooksOf(test.suite ?? root)))) {
     // Which end of the list runs first depends on `sequence.hooks`.
     afterEach.unshift(() => file.stop());
@@ -120,9 +136,15 @@ async function exploreInVitest(root, session, hooksOf) {
     await file.start(test);
     /** @type {Promise<void> | undefined} */
     let ending;
+    // Vitest reports these apart from any test, but in production they would end the process.
+    const onRejection = (/** @type {unknown} */ error) => (test.result.errors ??= []).push(error);
+    if (repeats) process.on("unhandledRejection", onRejection);
     const end = async () => {
+      await file.stop();
+      process.off("unhandledRejection", onRejection);
       const { again, ignores } = await file.end(test.result.errors ?? [], test.result.pending);
-      if (ignores) Object.assign(test.result, { state: "pass", errors: undefined, pending: repeats && !again });
+      if (ignores) Object.assign(test.result, { state: "pass", errors: undefined, pending: repeats > 0 && !again });
+      if (again) vi.clearAllMocks();
     };
     // These hooks run last, and even if another hook has failed.
     (test.onFinished ??= []).unshift(() => (ending ??= end()));
@@ -130,4 +152,4 @@ async function exploreInVitest(root, session, hooksOf) {
   };
 }
 
-module.exports = { NO_TIMEOUT_MS, exploreInVitest, explorer, isRerun, withExploration };
+module.exports = { exploreInVitest, isExploring: Boolean(explorer), prepareVitest, withExploration };

@@ -29,8 +29,7 @@ await session.open();
 // The vm pools give each file new globals, but the same `process`.
 for (const holder of [globalThis, process]) Reflect.set(holder, KEY, session);
 
-Reflect.set(process, Symbol.for("trizone-test/watch"), exploring.explorer?.watchExports);
-if (exploring.isRerun) vi.setConfig({ testTimeout: exploring.NO_TIMEOUT_MS, hookTimeout: exploring.NO_TIMEOUT_MS });
+if (exploring.isExploring) exploring.prepareVitest(vi);
 
 // Vitest sets up automatic fixtures before it calls any registered hook. So the reset is put directly at the
 // front of the file's hooks, once they have been collected.
@@ -40,7 +39,7 @@ suites.getCurrentSuite().on("beforeAll", async (/** @type {unknown} */ file) => 
   const hooksOf = suites.getSuiteHooks ?? suites.getHooks;
   /** @type {Record<string, ((...args: any[]) => unknown)[]>} */
   const hooks = hooksOf(file);
-  const report = exploring.explorer && (await exploring.exploreInVitest(file, session, hooksOf));
+  const report = exploring.isExploring ? await exploring.exploreInVitest(file, session, hooksOf, vi) : undefined;
   /** @type {(() => Promise<void>) | undefined} */
   let end;
   const start = (/** @type {any} */ task) =>

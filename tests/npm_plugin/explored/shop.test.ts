@@ -1,6 +1,8 @@
 // Tests that are awkward to explore. They run in order, without resets, and later ones need what earlier ones store.
 import { cluster } from "trizone-test";
-import { amountOf, countAll, countVisit, payInterest, register, Wallet } from "./shop";
+import { amountOf, countAll, countVisit, isCounter, payInterest, register, ship, Wallet } from "./shop";
+
+const notify = (typeof vi === "undefined" ? jest : vi).fn();
 
 describe("shop", () => {
   beforeAll(() => countVisit("home"), 60_000);
@@ -23,7 +25,15 @@ describe("shop", () => {
     expect(await amountOf("home")).toBe(13);
   });
 
-  test("counts the orders", async () => expect(await countAll(["orders"])).toBeGreaterThan(1));
+  test("ships once", async () => {
+    await ship("order", notify);
+    expect(notify).toHaveBeenCalledTimes(1);
+  });
+
+  test("counts the orders", async () => {
+    expect(isCounter(countVisit)).toBe(true);
+    expect(await countAll(["orders"])).toBeGreaterThan(1);
+  });
 
   test("injects its own fault", async () => {
     await cluster.requestFault("delay", { delayMs: 1 });
@@ -31,6 +41,8 @@ describe("shop", () => {
   });
 
   test("fails", async () => expect(await amountOf("nobody")).toBe(1));
+
+  test.concurrent("is concurrent", async () => expect(notify).toBeDefined());
 
   test.skip("is skipped", () => countVisit("home"));
 });
