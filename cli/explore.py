@@ -108,7 +108,7 @@ def explore(
             runs = _Runs(session, command, cluster.folder.path.parent, budget)
             replay = partial(_replay_command, options, other_services, command)
             with closing(JavaScriptSuite(report, runs.start, replay)) as suite:
-                first = runs.first(suite, report)
+                first = runs.first(suite, report, repeats=not fault or REPEAT in fault)
                 try:
                     runs.explore(suite, Search(report, runs.rerun, replay), first, fault, report)
                 finally:
@@ -143,9 +143,9 @@ class _Runs:
     def start(self, variables: Mapping[str, str]) -> QuietCommand:
         return QuietCommand(self._command, {**self._session.environment, **variables}, self._directory)
 
-    def first(self, suite: JavaScriptSuite, report: Report) -> Run:
+    def first(self, suite: JavaScriptSuite, report: Report, *, repeats: bool) -> Run:
         self._progress.show("running the command without faults")
-        for wraps in (True, False):
+        for wraps in (repeats, False):
             with self._session.recording(None) as requests:
                 failure, self._usual_output = suite.record(self._progress.update, wraps=wraps)
             # The wrappers around the application's exports can make a test fail, as when it compares functions.

@@ -107,7 +107,7 @@ class Search:
             return []
         logged = list(logged_findings(run))
         # An application that raises an error for unprocessed entries has not lost them, but which request was it?
-        proven = [one for one in logged if is_proven(one) and result.verdict is Verdict.FINDING]
+        proven = [one for one in logged if _is_certain(one) and result.verdict is Verdict.FINDING]
         for finding in proven:
             symptom = result.symptom if len({one.request.shape for one in logged}) == 1 else ""
             replay = self._replay(Sweep(sweep.kind, (finding.request.shape,)))
@@ -142,6 +142,12 @@ class Search:
         run = self._run(sweep)
         self._report.reruns += 1
         return run
+
+
+def _is_certain(finding: Finding) -> bool:
+    """A test that has timed out continues during the next reset, after which any retry changes its item again."""
+    is_overwrite = finding.kind == "lost-response" and not finding.request.increments
+    return is_proven(finding) and not is_overwrite
 
 
 def _parts(shapes: tuple[str, ...], logged: list[Finding], proven: list[Finding]) -> list[tuple[str, ...]]:

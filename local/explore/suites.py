@@ -1,6 +1,7 @@
 """Explores the tests that vitest or jest report, with the planning and the verdicts of the pytest plugin.
 
-Invariant: a test is rerun inside its worker, so the command starts again only if a worker hangs or dies.
+Invariant: a test is rerun inside its worker, so the number of starts of the command does not grow with the reruns,
+unless a worker hangs or dies.
 """
 
 from __future__ import annotations
@@ -84,7 +85,7 @@ class JavaScriptSuite:
                 regions = frozenset(request.region for request in run.requests)
                 self._recorded[test.name] = _Recorded(duration_s, regions, test.has_fake_timers, wraps)
                 self._suite.record(test.name, run, duration_s)
-                writes = (one for one in run.requests if one.is_write and run.is_application(one))
+                writes = (one for one in run.requests if wraps and one.is_write and run.is_application(one))
                 self._report.leave_out(_NOT_REPEATABLE, sum(run.origin(one).call is None for one in writes))
         self._report.tests = len(self._recorded) if self.requests else None
         self._left_out += Counter({"tests that are concurrent or expected to fail": workers.unreported})

@@ -39,8 +39,11 @@ def searched(rerun, shapes="abcd", runs_max=99):
     return report, sweeps
 
 
-def lost(shapes):
-    return [replace(PUT, shape=shape, invocation_id=shape, fault="lost-response", keys=()) for shape in shapes]
+def lost(shapes, increments=True):
+    return [
+        replace(PUT, shape=shape, invocation_id=shape, fault="lost-response", keys=(), increments=increments)
+        for shape in shapes
+    ]
 
 
 def failing_on_c(shapes):
@@ -58,6 +61,12 @@ def test_a_finding_that_the_log_proves_needs_no_further_run():
     report, sweeps = searched(lambda shapes: Run([*lost(shapes), retry]))
     assert sweeps == ["abcd", "unprocessed:abcd"]
     assert [(one.problem, one.replay) for one in report.of(FINDING)] == [(Problem.APPLIED_TWICE, "lost-response:b")]
+
+
+def test_a_retry_that_overwrites_its_item_is_no_finding_unless_it_recurs_alone():
+    retry = replace(PUT, invocation_id="b", changed=True)
+    report, sweeps = searched(lambda shapes: Run([*lost(shapes, increments=False), *[retry] * (len(shapes) > 1)]))
+    assert (report.of(FINDING), sweeps[2]) == ([], "b")
 
 
 def test_a_proven_finding_does_not_hide_another_cause_of_the_failure():
@@ -95,6 +104,14 @@ def test_the_clean_up_of_a_test_does_not_count_as_sending_an_entry_again(caller,
     batch = replace(PUT, operation="BatchWriteItem", caller="app.ts:5 in save")
     dropped = replace(batch, fault="unprocessed", unprocessed=ITEM)
     assert len(list(logged_findings(Run([dropped, replace(PUT, caller=caller), batch])))) == findings
+
+
+@pytest.mark.parametrize(("caller", "findings"), [("app.ts:9 in add", 1), ("app.ts:5 in save", 0)])
+def test_a_later_test_that_writes_the_same_item_does_not_send_an_entry_again(caller, findings):
+    dropped = replace(PUT, operation="BatchWriteItem", caller="app.ts:5 in save", fault="unprocessed", unprocessed=ITEM)
+    of_test = Request(operation="Scan", caller="tests/clean.ts:3 in clean")
+    later = replace(PUT, operation="BatchWriteItem", caller=caller)
+    assert len(list(logged_findings(Run([dropped, of_test, later])))) == findings
 
 
 def test_only_a_new_error_in_the_output_shows_that_a_fault_was_passed_on():

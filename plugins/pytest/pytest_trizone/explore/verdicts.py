@@ -111,15 +111,21 @@ def _is_resent(run: Run, at: int, uses: list[int]) -> bool:
 
     The test's clean-up does not count, and neither does another call that merely happens to use the same item.
     """
-    batch = run.requests[at]
-    for request in (run.requests[later] for later in uses[bisect_right(uses, at) :]):
+    batch, step = run.requests[at], run.origin(run.requests[at]).step
+    for later in uses[bisect_right(uses, at) :]:
+        request = run.requests[later]
         if not run.is_application(request):
             if request.is_write:
                 return False
         elif request.is_write == batch.is_write:
-            # A buffer of writes may be flushed by a later call.
-            is_flush = batch.is_write and request.operation == batch.operation
-            if is_flush or run.origin(request).step == run.origin(batch).step:
+            if step is not None:
+                # A buffer of writes may be flushed by a later call.
+                is_retry = run.origin(request).step == step or (batch.is_write and request.operation == batch.operation)
+            else:
+                # A request of test code ends a call, unless it comes from a test that runs in parallel.
+                is_exact = request.caller == batch.caller and identities(request.keys) <= identities(batch.unprocessed)
+                is_retry = is_exact or all(run.is_application(run.requests[other]) for other in range(at, later))
+            if is_retry:
                 return True
     return False
 
