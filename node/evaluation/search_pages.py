@@ -14,6 +14,7 @@ from typing import Final
 from dynamo.expressions import Bindings, parse_projection, project
 from dynamo.json_pieces import loads_any_size
 from dynamo.limits import PAGE_BYTES_MAX
+from dynamo.queries.search_filters import entry_filter
 from dynamo.queries.selection import projection_heads
 from dynamo.records import record_size
 from dynamo.values import encode_item
@@ -88,11 +89,11 @@ class SearchReader:
         projection = parse_projection(texts["projection"]) if texts["projection"] else None
         bindings = Bindings(texts["names"], None)
         wants_vector = search.attribute in (projection_heads(projection, texts["names"]) or ())
-        width = len(search.vector)
+        width, is_wanted = len(search.vector), entry_filter(texts)
         vectors = [entry[-width:] for entry in self._entries]
         for distance, position in closest(search.distance, search.vector, vectors, search.below):
             item = loads_any_size(split_entry(self._entries[position])[0])
-            if texts["conditions"].items() <= item.items():
+            if is_wanted(item):
                 if wants_vector:
                     item[search.attribute] = unpacked(vectors[position])
                 found.distances.append(distance)
