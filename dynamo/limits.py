@@ -73,6 +73,8 @@ VECTOR_FILTERS_MAX = 18
 # The least that a search, or a write to a vector index, is charged.
 VECTOR_REQUEST_BYTES_MIN = 1024
 SEARCH_RESULTS_MAX = 100
+# The developer guide does not give this number. It is the one that ExtendDB uses.
+SEARCH_CONDITIONS_MAX = 50
 SEARCH_RESPONSE_BYTES_MAX = 16 * 1024 * 1024
 
 TAGS_PER_TABLE_MAX = 50

@@ -91,6 +91,8 @@ CHILD_QUERY_LEVEL = 12
 PURGE_ROUNDS_LEVEL = 12
 # During a move, the old and the new voter share one vote (Membership.pair).
 JOINT_MOVES_LEVEL = 12
+# Routers send the whole condition of a vector search. An older node would ignore it and return any entry.
+SEARCH_FILTERS_LEVEL = 12
 
 # The level that each CatalogCommand requires. An older catalog replica would ignore an unknown command and diverge.
 # `set_level` requires none, because it is proposed only when every process supports the new level.

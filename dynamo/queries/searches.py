@@ -1,31 +1,59 @@
-"""Validates a SearchVectors request, and finds the entries of the vector index that it must examine."""
+"""Validates a SearchVectors request, and finds the entries of the vector index that it must examine.
+
+Errors in the condition are reported in DynamoDB's order: those of the expression itself, then those that concern the
+HASH attribute, and then those of each term against the search schema.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
 from dynamo.errors import DynamoError, validation
-from dynamo.expressions import Bindings, check_expressions, parse_condition, parse_projection
-from dynamo.expressions.nodes import And, Comparison, ConditionNode, Not, Or, Path, Value
+from dynamo.expressions import Bindings, Condition, check_expressions, parse_condition, parse_projection
+from dynamo.expressions.check import check_condition, check_names_map, check_values_map
+from dynamo.expressions.nodes import (
+    And,
+    Between,
+    Call,
+    Comparison,
+    ConditionNode,
+    In,
+    Not,
+    Or,
+    Path,
+    SimpleCondition,
+    operands_of,
+)
 from dynamo.indexes import IndexDefinition
-from dynamo.limits import SEARCH_RESULTS_MAX
+from dynamo.limits import SEARCH_CONDITIONS_MAX, SEARCH_RESULTS_MAX
 from dynamo.queries.key_conditions import KeyCondition
 from dynamo.queries.layout import index_layout
 from dynamo.queries.ranges import KeyRange, range_of
+from dynamo.queries.search_filters import SEARCH_CONDITION, Term, term_of
 from dynamo.values import AttributeValue, Item, canonical_value
 from dynamo.vectors import FLOAT_BYTES, pack
 
-SEARCH_CONDITION: Final = "SearchConditionExpression"
+_FUNCTIONS: Final = ("attribute_exists", "attribute_not_exists")
+_RANGE_OPERATORS: Final = ("<", "<=", ">", ">=", "BETWEEN")
 
 
 @dataclass(frozen=True, slots=True)
 class Search:
-    """The packed vector of a search, and the values that its condition requires, by attribute."""
+    """The packed vector of a search, and the terms of its condition in source order."""
 
     vector: bytes
-    conditions: Item
+    # The canonical ExpressionAttributeValues.
+    values: Item | None
+    terms: tuple[Term, ...]
+    # The equalities outside any OR or NOT.
+    required: tuple[Term, ...]
+
+    def as_equalities(self) -> Item | None:
+        """Return the required value of each attribute, or None if the condition cannot be expressed that way."""
+        equalities = {term.attribute: term.values[0] for term in self.required}
+        return equalities if len(equalities) == len(self.terms) else None
 
 
 def parse_search(request: Mapping[str, Any], values: Item | None) -> Search:
@@ -39,11 +67,9 @@ def parse_search(request: Mapping[str, Any], values: Item | None) -> Search:
     names = request.get("ExpressionAttributeNames")
     condition = parse_condition(request[SEARCH_CONDITION], SEARCH_CONDITION) if SEARCH_CONDITION in request else None
     projection = parse_projection(request["ProjectionExpression"]) if "ProjectionExpression" in request else None
+    search = Search(vector, values, (), ()) if condition is None else _filtered(vector, condition, names, values)
     check_expressions(condition=condition, update=None, projection=projection, names=names, values=values, key_names=())
-    equalities = [] if condition is None else list(_equalities(condition.node, Bindings(names, values)))
-    if len(conditions := dict(equalities)) < len(equalities):
-        raise _invalid(f"{SEARCH_CONDITION} must only contain one condition per attribute")
-    return Search(vector, conditions)
+    return search
 
 
 def _packed(elements: list[Any]) -> bytes:
@@ -59,24 +85,48 @@ def _packed(elements: list[Any]) -> bytes:
     )
 
 
-def _equalities(node: ConditionNode, bindings: Bindings) -> Iterator[tuple[str, AttributeValue]]:
-    match node:
-        case And(parts):
-            for part in parts:
-                yield from _equalities(part, bindings)
-        case Comparison("=", Path(path), Value(placeholder)) | Comparison("=", Value(placeholder), Path(path)):
-            if len(path) > 1:
-                raise _invalid(f"{SEARCH_CONDITION} cannot have conditions on nested attributes")
-            name = str(path[0])
-            yield bindings.names.get(name, name), bindings.values[placeholder]
-        case Comparison("=", Path(), Path()):
-            raise _invalid(f"Invalid condition in {SEARCH_CONDITION}: Multiple attribute names used in one condition")
-        case Comparison("="):
-            raise _invalid(f"Invalid condition in {SEARCH_CONDITION}: An attribute must be compared with a value")
-        case Or() | Not():
-            raise _invalid(f"Invalid operator used in {SEARCH_CONDITION}")
-        case _:
-            raise _invalid(f"Invalid comparator used in {SEARCH_CONDITION}")
+def _filtered(vector: bytes, condition: Condition, names: Mapping[str, str] | None, values: Item | None) -> Search:
+    """Check a search's condition, except for unused placeholders, which are reported last."""
+    if names is not None:
+        check_names_map(names)
+    if values is not None:
+        check_values_map(values)
+    bindings, nodes = Bindings(names, values), _simple_conditions(condition.node)
+    check_condition(condition, bindings.names, bindings.values)
+    for node in nodes:
+        _check_operands(node)
+    if len(nodes) > SEARCH_CONDITIONS_MAX:
+        raise _invalid(
+            "The expression contains too many conditions; "
+            f"number of conditions: {len(nodes)}, maximum: {SEARCH_CONDITIONS_MAX}"
+        )
+    top_level = condition.node.parts if isinstance(condition.node, And) else (condition.node,)
+    required = [term_of(part, bindings) for part in top_level if isinstance(part, Comparison) and part.operator == "="]
+    return Search(vector, values, tuple(term_of(node, bindings) for node in nodes), tuple(required))
+
+
+def _simple_conditions(node: ConditionNode) -> list[SimpleCondition]:
+    if isinstance(node, And | Or):
+        return [simple for part in node.parts for simple in _simple_conditions(part)]
+    return _simple_conditions(node.part) if isinstance(node, Not) else [node]
+
+
+def _check_operands(node: SimpleCondition) -> None:
+    """Check that a simple condition is on one top-level attribute, and that its other operands are values."""
+    operands = operands_of(node)
+    for call in (node, *operands):
+        if isinstance(call, Call) and call.function not in _FUNCTIONS:
+            raise _invalid(f"The function is not allowed in a search condition; function: {call.function}")
+    if isinstance(node, In | Between) and any(isinstance(operand, Path) for operand in operands[1:]):
+        rule = "IN operator list must contain only" if isinstance(node, In) else "BETWEEN operator bounds must be"
+        raise _invalid(f"The {rule} expression attribute values (:value), not attribute names")
+    paths = [operand for operand in operands if isinstance(operand, Path)]
+    if any(len(path.elements) > 1 for path in paths):
+        raise _invalid(f"{SEARCH_CONDITION} cannot have conditions on nested attributes")
+    if len(paths) > 1:
+        raise _invalid(f"Invalid condition in {SEARCH_CONDITION}: Multiple attribute names used in one condition")
+    if not paths:
+        raise _invalid(f"Invalid condition in {SEARCH_CONDITION}: No attribute names used in a condition")
 
 
 def _invalid(reason: str) -> DynamoError:
@@ -85,28 +135,53 @@ def _invalid(reason: str) -> DynamoError:
 
 def search_range(search: Search, index: IndexDefinition) -> KeyRange:
     """Check a search against its vector index, and return the entry keys to examine. Raises ValidationException."""
-    vector, conditions = index.vector, search.conditions
+    vector = index.vector
     assert vector is not None
     if (given := len(search.vector) // FLOAT_BYTES) != vector.dimensions:
         raise validation(
             f"Input search vector dimension {given} does not match vector index dimension {vector.dimensions}"
         )
-    if vector.hash_name and not conditions:
-        raise validation(f"{SEARCH_CONDITION} must be provided when SearchSchema has a HASH key")
-    if vector.hash_name and vector.hash_name not in conditions:
-        raise validation(f"{SEARCH_CONDITION} must have all HASH attributes in configured SearchSchema")
+    hash_value = _hash_value(search, vector.hash_name) if vector.hash_name else None
     types = {attribute.name: attribute.type for attribute in vector.schema}
-    for name, (kind,) in conditions.items():
-        if name not in types:
-            raise validation(
-                f"{SEARCH_CONDITION} must not contain any attributes that is not in SearchSchema. "
-                f"Invalid attribute: {name}"
-            )
-        if kind != types[name]:
-            raise validation(
-                f"Type of '{name}' attribute in {SEARCH_CONDITION} ({kind}) does not match type in search schema "
-                f"({types[name]})"
-            )
-    if not vector.hash_name:
+    for term in search.terms:
+        _check_term(term, types.get(term.attribute))
+    if hash_value is None:
         return KeyRange(b"", b"")
-    return range_of(KeyCondition((conditions[vector.hash_name],), (), None), index_layout(index))
+    return range_of(KeyCondition((hash_value,), (), None), index_layout(index))
+
+
+def _hash_value(search: Search, name: str) -> AttributeValue:
+    if not search.terms:
+        raise validation(f"{SEARCH_CONDITION} must be provided when SearchSchema has a HASH key")
+    terms = [term for term in search.terms if term.attribute == name]
+    if not terms:
+        raise validation(f"{SEARCH_CONDITION} must have all HASH attributes in configured SearchSchema")
+    if terms != [term for term in search.required if term.attribute == name]:
+        raise validation(
+            f"{SEARCH_CONDITION} must use = on the HASH attribute, not inside OR or NOT; HASH attribute: {name}"
+        )
+    if len(terms) > 1:
+        raise validation(
+            f"{SEARCH_CONDITION} must contain only one condition on the HASH attribute; "
+            "to search more than one HASH value, make one SearchVectors call for each value"
+        )
+    return terms[0].values[0]
+
+
+def _check_term(term: Term, schema_type: str | None) -> None:
+    if schema_type is None:
+        raise validation(
+            f"{SEARCH_CONDITION} must not contain any attributes that is not in SearchSchema. "
+            f"Invalid attribute: {term.attribute}"
+        )
+    if term.operator in _RANGE_OPERATORS and schema_type != "N":
+        raise validation(
+            f"{SEARCH_CONDITION} allows this operator only on Number (N) attributes; "
+            f"operator: {term.operator}, attribute: {term.attribute}, attribute type: {schema_type}"
+        )
+    for (kind,) in term.values:
+        if kind != schema_type:
+            raise validation(
+                f"Type of '{term.attribute}' attribute in {SEARCH_CONDITION} ({kind}) does not match type in search "
+                f"schema ({schema_type})"
+            )

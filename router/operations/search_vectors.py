@@ -16,7 +16,8 @@ from dynamo.errors import service_unavailable, validation
 from dynamo.expressions import check_substitutions_size
 from dynamo.indexes import IndexDefinition, IndexState
 from dynamo.limits import SEARCH_RESPONSE_BYTES_MAX, VECTOR_REQUEST_BYTES_MIN
-from dynamo.queries.searches import SEARCH_CONDITION, Search, parse_search, search_range
+from dynamo.queries.search_filters import SEARCH_CONDITION
+from dynamo.queries.searches import Search, parse_search, search_range
 from router.capacity.gate import Access, Metered
 from router.capacity.tickets import Ticket
 from router.limits import SEARCH_S_MAX
@@ -25,11 +26,12 @@ from router.operations.items import failure_error, result_error
 from router.operations.metering import CAPACITY_MODES
 from router.operations.parameters import ParameterNames, canonical_values
 from router.operations.range_pages import eventual_read_kind
-from router.operations.tables import denied, find_active
+from router.operations.tables import denied, find_active, require_level
 from router.routing.partition_map import RangeSlice
 from router.routing.pending import Failure
 from topology.catalog.tables import TableInfo
 from wire import data_pb2
+from wire.levels import SEARCH_FILTERS_LEVEL
 
 _PARAMETERS: Final = ParameterNames(("ProjectionExpression", SEARCH_CONDITION), ())
 
@@ -50,6 +52,15 @@ def search_vectors(services: Services, call: Call, request: dict[str, Any]) -> N
     if index.state is IndexState.BACKFILLING:
         raise denied(call, validation(f"Cannot search backfilling vector index: {name}"))
     _SearchRun(services, call, request, search, table, index).begin()
+
+
+def _expressions(services: Services, call: Call, request: dict[str, Any], search: Search) -> bytes:
+    """Return the JSON that is sent with each page, in a form that every node understands."""
+    texts = {"projection": request.get("ProjectionExpression"), "names": request.get("ExpressionAttributeNames")}
+    if services.copy.level < SEARCH_FILTERS_LEVEL and (equalities := search.as_equalities()) is not None:
+        return orjson.dumps({**texts, "conditions": equalities})
+    require_level(services, call, SEARCH_FILTERS_LEVEL, "Search conditions other than one equality per attribute")
+    return orjson.dumps({**texts, "filter": request.get(SEARCH_CONDITION), "values": search.values})
 
 
 class _PagePending(Metered):
@@ -97,8 +108,7 @@ class _SearchRun:
             top_k=request["TopK"],
             below=math.inf,
         )
-        projection, names = request.get("ProjectionExpression"), request.get("ExpressionAttributeNames")
-        self._expressions = orjson.dumps({"projection": projection, "names": names, "conditions": search.conditions})
+        self._expressions = _expressions(services, call, request, search)
         # The distance and item JSON of the best matches so far, best first. Items beyond the response limit are empty.
         self._best: list[tuple[float, bytes]] = []
         self._entries_read = self._bytes_read = 0

@@ -61,6 +61,27 @@ def test_a_filter_applies_before_the_best_are_chosen(client: Any, table: str) ->
     assert scores(client, table, "by-tenant", TopK=2, **condition) == [("a", 0), ("c", 2)]
 
 
+@pytest.mark.parametrize(
+    ("condition", "expected"),
+    [
+        ("stars >= :s", "ac"),
+        ("stars < :s", ""),
+        ("stars BETWEEN :s AND :s", "ac"),
+        ("stars IN (:s)", "ac"),
+        ("stars <> :s", "b"),
+        ("NOT stars = :s", "b"),
+        ("(stars > :s OR attribute_not_exists(stars))", "b"),
+    ],
+)
+def test_a_filter_selects_the_items_that_satisfy_it(client: Any, table: str, condition: str, expected: str) -> None:
+    members = {
+        "SearchConditionExpression": f"tenant = :t AND {condition}",
+        # This number rounds to the double 5.
+        "ExpressionAttributeValues": {":t": {"S": "t"}, ":s": {"N": "5.00000000000000000001"}},
+    }
+    assert [key for key, _ in scores(client, table, "by-tenant", **members)] == list(expected)
+
+
 def test_the_vector_is_returned_only_on_request(client: Any, table: str) -> None:
     def best(index: str, **members: Any) -> dict[str, Any]:
         return search(client, table, index, **members)[0]["Item"]

@@ -6,6 +6,7 @@ import math
 import random
 from typing import Any
 
+import orjson
 import pytest
 from vector_requests import numbers, vector_index
 
@@ -17,6 +18,7 @@ from router.operations.index_messages import index_message
 from router.operations.search_limit import SearchLimit
 from router.routing.pending import Failure
 from wire import catalog_pb2
+from wire.levels import SEARCH_FILTERS_LEVEL, needs_finished_upgrade
 
 pytestmark = pytest.mark.unit
 
@@ -28,7 +30,10 @@ PADDING = {"S": "x" * 350_000}
 
 
 def add_table(bench: Any, state: int = catalog_pb2.INDEX_ACTIVE, **members: Any) -> None:
-    listed, types = [vector_index("near", "EUCLIDEAN", **members)], {"tenant": "S", "color": "S"}
+    listed, types = (
+        [vector_index("near", "EUCLIDEAN", **members)],
+        {"tenant": "S", "color": "S", "shop": "N", "cost": "N"},
+    )
     (parsed,) = parse_vector_indexes(listed, KeySchema(KeyAttribute("pk", "N")), types, "PAY_PER_REQUEST")
     index = index_message(parsed)
     index.state = state
@@ -72,6 +77,56 @@ def test_splits_during_a_search_change_no_result(store_bench: Any, hashed: str, 
     assert len(bench.partitions) > 6
     best = sorted((number for number in range(40) if number % 4), key=rank)[:top_k]
     assert found(call) == [(pytest.approx(rank(number)[0]), number) for number in best]
+
+
+def set_level(bench: Any, level: int) -> None:
+    bench.catalog.level = level
+    bench.catalog.version += 1
+    bench.copy.replace(bench.catalog)
+
+
+def test_a_numeric_hash_value_is_matched_exactly(store_bench: Any) -> None:
+    add_table(store_bench, hashed="shop", filters=["cost"])
+    exact, rounded = numbers(2**53, 2**53 + 1)
+    store(store_bench, 1, shop=exact, cost=rounded)
+    store(store_bench, 2, shop=rounded, cost=rounded)
+    assert found(store_bench.call("SearchVectors", SEARCH | where("shop = :v AND cost = :v", exact))) == [(0.0, 1)]
+
+
+def test_equalities_are_sent_in_the_old_form_until_the_upgrade_is_finished(store_bench: Any) -> None:
+    add_table(store_bench, hashed="tenant", filters=["color"])
+    set_level(store_bench, SEARCH_FILTERS_LEVEL - 1)
+    store(store_bench, 1, tenant=RED, color=RED)
+    store(store_bench, 2, tenant=RED)
+    request = SEARCH | where("tenant = :v AND :v = color")
+    call = store_bench.dispatch("SearchVectors", request)
+    (page,) = store_bench.submitted
+    old_form = {"projection": None, "names": None, "conditions": {"tenant": RED, "color": RED}}
+    assert orjson.loads(page.expressions) == old_form
+    store_bench.run()
+    assert found(call) == [(0.0, 1)]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "color IN (:v)",
+        "NOT color <> :v",
+        "color = :v OR tenant = :v",
+        "color = :v AND color = :v",
+        "color = :v AND attribute_not_exists(tenant)",
+    ],
+)
+def test_other_conditions_are_refused_until_the_upgrade_is_finished(store_bench: Any, text: str) -> None:
+    add_table(store_bench, filters=["tenant", "color"])
+    set_level(store_bench, SEARCH_FILTERS_LEVEL - 1)
+    store(store_bench, 1, color=RED)
+    store(store_bench, 2)
+    code, message = store_bench.call("SearchVectors", SEARCH | where(text)).error
+    assert code == "ValidationException"
+    assert message.endswith(needs_finished_upgrade(""))
+    set_level(store_bench, SEARCH_FILTERS_LEVEL)
+    assert found(store_bench.call("SearchVectors", SEARCH | where(text))) == [(0.0, 1)]
 
 
 def test_a_search_fails_if_one_partition_does_not_respond(store_bench: Any) -> None:
@@ -173,12 +228,7 @@ def test_large_entries_are_counted_but_not_all_returned(store_bench: Any) -> Non
         (where("tenant = :v", {"S": ""}), "One or more parameter values are not valid. The AttributeValue for a key"),
         (where(""), INVALID + "The expression can not be empty"),
         (where("tenant = :w"), INVALID + "An expression attribute value used in expression is not defined"),
-        (where("tenant > :v"), INVALID + "Invalid comparator"),
-        (where("tenant IN (:v)"), INVALID + "Invalid comparator"),
-        (where("tenant = :v OR color = :v"), INVALID + "Invalid operator"),
-        (where("size(tenant) = :v"), INVALID + "Invalid condition"),
-        (where("tenant.a = :v"), INVALID + "SearchConditionExpression cannot have conditions on nested"),
-        (where("tenant = :v AND tenant = :v"), INVALID + "SearchConditionExpression must only contain one"),
+        (where("tenant = :v OR color = :v"), "SearchConditionExpression must use = on the HASH attribute"),
     ],
 )
 def test_an_invalid_search_is_refused(store_bench: Any, members: dict[str, Any], message: str) -> None:
