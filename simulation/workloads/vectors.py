@@ -10,6 +10,7 @@ from __future__ import annotations
 import math
 import random
 from array import array
+from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from dynamo.values import Item
@@ -23,11 +24,23 @@ from simulation.workloads.indexes import Indexes, string_attributes
 from simulation.workloads.registers import key_of, value_in
 from testbed.histories.records import Action
 
-# The distance function and HASH attribute of each index. All indexes have the inline filter "color".
+# The distance function and HASH attribute of each index. All indexes have the inline filters "color" and "stars".
 _INITIAL = {"nearest": ("EUCLIDEAN", ""), "by-tenant": ("COSINE", "tenant")}
 _ADDED = {"by-key": ("DOT_PRODUCT", ""), "by-key-again": ("DOT_PRODUCT", "tenant"), "by-key-last": ("COSINE", "")}
 _INDEXES = _INITIAL | _ADDED
 _CHOICES = {"tenant": ("t0", "t1"), "color": ("red", "blue")}
+_DEFINITIONS = [*string_attributes(*_CHOICES), {"AttributeName": "stars", "AttributeType": "N"}]
+# The last number is a 3 when it is rounded to a double.
+_STARS = ("1", "2", "3", "10", "3.00000000000000000001")
+_FILTER_VALUES: Item = {":red": {"S": "red"}, ":two": {"N": "2"}, ":three": {"N": "3"}}
+# Whether each filter matches an item with this color and these stars. A missing attribute is None.
+_FILTERS: dict[str, Callable[[str | None, str | None], bool]] = {
+    "color <> :red": lambda color, _: color != "red",
+    "stars BETWEEN :two AND :three": lambda _, stars: stars in ("2", "3", _STARS[-1]),
+    "NOT stars > :three": lambda _, stars: stars != "10",
+    "(color IN (:red) OR stars < :two)": lambda color, stars: color == "red" or stars == "1",
+    "(attribute_not_exists(color) OR stars >= :three)": lambda color, stars: not color or stars in _STARS[2:],
+}
 _NOT_SEARCHABLE = ("does not have the specified index", "Cannot search backfilling")
 _TOLERANCE = 1e-9
 
@@ -37,15 +50,21 @@ class Search(NamedTuple):
     vector: list[Json]
     top_k: int
     conditions: Item
+    # A key of _FILTERS, which must hold in addition to the equalities in `conditions`.
+    filter: str | None = None
 
     def members(self) -> Json:
         members = {"IndexName": self.name, "SearchVector": self.vector, "TopK": self.top_k}
-        if self.conditions:
-            members["SearchConditionExpression"] = " AND ".join(f"{name} = :{name}" for name in self.conditions)
-            members["ExpressionAttributeValues"] = {f":{name}": value for name, value in self.conditions.items()}
+        terms = [f"{name} = :{name}" for name in self.conditions] + ([self.filter] if self.filter else [])
+        if text := " AND ".join(terms):
+            values = _FILTER_VALUES | {f":{name}": value for name, value in self.conditions.items()}
+            members["SearchConditionExpression"] = text
+            members["ExpressionAttributeValues"] = {key: value for key, value in values.items() if key in text}
         return members
 
     def matches(self, item: Item) -> bool:
+        if self.filter and not _FILTERS[self.filter](item.get("color", {}).get("S"), item.get("stars", {}).get("N")):
+            return False
         return "e" in item and all(item.get(name) == value for name, value in self.conditions.items())
 
     def score(self, item: Item) -> float:
@@ -81,18 +100,20 @@ def _draw_vector(rng: random.Random) -> list[Json]:
 
 
 def _draw_attributes(rng: random.Random) -> Item:
-    return {"e": {"L": _draw_vector(rng)}} | {name: {"S": rng.choice(values)} for name, values in _CHOICES.items()}
+    strings = {name: {"S": rng.choice(values)} for name, values in _CHOICES.items()}
+    return {"e": {"L": _draw_vector(rng)}, "stars": {"N": rng.choice(_STARS)}, **strings}
 
 
 def _draw_search(name: str, rng: random.Random) -> Search:
     names = filter(None, (_INDEXES[name][1], rng.choice(("", "color"))))
     conditions: Item = {one: {"S": rng.choice(_CHOICES[one])} for one in names}
-    return Search(name, _draw_vector(rng), rng.choice((1, 4, 100)), conditions)
+    condition = rng.choice(list(_FILTERS)) if rng.random() < 0.4 else None
+    return Search(name, _draw_vector(rng), rng.choice((1, 4, 100)), conditions, condition)
 
 
 def _definition(name: str) -> Json:
     distance, hashed = _INDEXES[name]
-    roles = {hashed: "HASH", "color": "INLINE_FILTER"}
+    roles = {hashed: "HASH", "color": "INLINE_FILTER", "stars": "INLINE_FILTER"}
     return {
         "IndexName": name,
         "VectorAttribute": {"AttributeName": "e"},
@@ -116,16 +137,16 @@ class Vectors(Indexes):
         self._settled: set[str] = set()
 
     async def make_table(self, name: str, keys: tuple[str, ...], **more: Any) -> None:
-        more["AttributeDefinitions"] += string_attributes(*_CHOICES)
+        more["AttributeDefinitions"] += _DEFINITIONS
         await super().make_table(name, keys, VectorIndexes=[_definition(one) for one in _INITIAL], **more)
         await concurrently(self.send_until_ok("r1", "PutItem", {"TableName": name, "Item": one}) for one in self.fixed)
 
     def index_update(self, action: str, name: str) -> Json:
         update = {action: _definition(name) if action == "Create" else {"IndexName": name}}
-        return {"AttributeDefinitions": string_attributes(*_CHOICES), "VectorIndexUpdates": [update]}
+        return {"AttributeDefinitions": _DEFINITIONS, "VectorIndexUpdates": [update]}
 
     def item(self, key: str, value: str) -> Item:
-        """Derive the vector, tenant and color from the value. Each of them is sometimes missing."""
+        """Derive the vector, tenant, color and stars from the value. Each of them is sometimes missing."""
         rng = random.Random(value)
         present = {name: one for name, one in _draw_attributes(rng).items() if rng.random() < 0.85}
         return super().item(key, value) | present

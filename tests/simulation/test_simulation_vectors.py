@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from decimal import Decimal
 from typing import Any
 
 import pytest
 from defect_support import Defect, Patch, must_be_caught, name_of
 from scripted_cluster import ScriptedCluster
 
+from dynamo.queries import search_filters
 from node.indexing import changes
 from router.operations.search_vectors import _PagePending, _SearchRun
 from simulation.knobs import Encryption, Fault, Load
@@ -188,10 +190,16 @@ def keep_outdated_vectors(patch: Patch) -> None:
     patch.setattr(changes, "_differ", lambda before, after: not after.vector and original(before, after))
 
 
+def compare_numbers_exactly(patch: Patch) -> None:
+    """Filters do not round numbers to doubles."""
+    patch.setattr(search_filters, "_comparable", lambda value: Decimal(value["N"]) if "N" in value else value["S"])
+
+
 SHAPE = {"loads": (Load.VECTORS,), "faults": (Fault.KILL,), "more": {"faults_end_s": 3.0, "adds_index": False}}
 CASES = [
     Defect(defect=bound_pages_by_the_best_match, found_as="a search misses", **SHAPE),
-    Defect(defect=keep_outdated_vectors, found_as="a search has the wrong result", **SHAPE),
+    Defect(defect=keep_outdated_vectors, found_as="a search (has the wrong result|misses)", **SHAPE),
+    Defect(defect=compare_numbers_exactly, found_as="a search (has the wrong result|misses)", **SHAPE),
 ]
 
 
