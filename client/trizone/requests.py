@@ -303,8 +303,8 @@ def search_vectors(
 ) -> Prepared[list[Match]]:
     """Return the `top_k` items of a vector index that are closest to `target`, with their scores, best first.
 
-    `condition` consists of equalities joined by AND. Items include their vector only if `projection` names it. Searches
-    are eventually consistent.
+    `condition` is a SearchConditionExpression, such as "tenant = :t AND price < :p". Items include their vector only
+    if `projection` names it. Searches are eventually consistent.
     """
     request = {"TableName": table, "IndexName": index, "SearchVector": encode(vector(target))["L"], "TopK": top_k}
     _expressions(request, names, values, SearchConditionExpression=condition, ProjectionExpression=projection)
