@@ -12,6 +12,10 @@ import orjson
 
 # The bytes parsed without a pause, which takes a few milliseconds at most.
 PIECE_BYTES: Final = 16 * 1024
+# The first search for the end of an element looks only this far, because a search that fails is slow.
+_PROBE_BYTES: Final = 256
+# A larger element is faster to parse by itself, and the next one probably is too.
+_LARGE_BYTES: Final = 4096
 # orjson parses this many bytes in about 50 ms, whatever their content.
 _WHOLE_BYTES_MAX: Final = 2 * 1024 * 1024
 # An item can have 31 nested lists or maps, with two JSON levels each. The request adds a few more levels.
@@ -71,34 +75,61 @@ def _read_list(body: bytes, at: int, level: int) -> tuple[list[Any], int]:
     elements: list[Any] = []
     if body[(end := _skip(body, at)) : end + 1] == b"]":
         return elements, end + 1
+    at, reach = _read_simple_elements(body, at, elements), _PROBE_BYTES
     while True:
-        while (some := _elements(body, at, at + PIECE_BYTES)) is not None:
+        while (some := _elements(body, at, at + reach)) is not None:
             elements += orjson.loads(b"[" + body[at : some.end() - 1] + b"]")
-            at = some.end()
-        # This element is the last one, is larger than a piece, or is deeply nested.
-        element, at = _read(body, _skip(body, at), level)
+            at, reach = some.end(), _next_reach(some.end() - at)
+        # This element is the last one, is large, or is deeply nested.
+        element, end = _read(body, _skip(body, at), level)
         elements.append(element)
-        at, is_last = _separator(body, at, b"]")
+        reach = _PROBE_BYTES if end - at > _LARGE_BYTES else _next_reach(end - at)
+        at, is_last = _separator(body, end, b"]")
         if is_last:
             return elements, at
+
+
+def _read_simple_elements(body: bytes, at: int, elements: list[Any]) -> int:
+    """Parse the start of a list whose elements have no commas or lists, such as a vector. Return the offset after it.
+
+    This is several times faster than a regular expression. If a piece is cut inside an element, it does not parse.
+    """
+    while True:
+        bracket = body.find(b"]", at, at + PIECE_BYTES)
+        comma = body.rfind(b",", at, at + PIECE_BYTES if bracket < 0 else bracket)
+        try:
+            some = orjson.loads(b"[" + body[at:comma] + b"]") if comma > at else []
+        except orjson.JSONDecodeError:
+            some = []
+        if not some:
+            return at
+        elements += some
+        at = comma + 1
 
 
 def _read_map(body: bytes, at: int, level: int) -> tuple[dict[str, Any], int]:
     members: dict[str, Any] = {}
     if body[(end := _skip(body, at)) : end + 1] == b"}":
         return members, end + 1
+    reach = _PROBE_BYTES
     while True:
-        while (some := _members(body, at, at + PIECE_BYTES)) is not None:
+        while (some := _members(body, at, at + reach)) is not None:
             members |= orjson.loads(b"{" + body[at : some.end() - 1] + b"}")
-            at = some.end()
+            at, reach = some.end(), _next_reach(some.end() - at)
         found = _name(body, at)
         if found is None:
             raise _malformed(body, at)
         name = orjson.loads(found[0][:-1])
-        members[name], at = _read(body, _skip(body, found.end()), level)
-        at, is_last = _separator(body, at, b"}")
+        members[name], end = _read(body, _skip(body, found.end()), level)
+        reach = _PROBE_BYTES if end - at > _LARGE_BYTES else _next_reach(end - at)
+        at, is_last = _separator(body, end, b"}")
         if is_last:
             return members, at
+
+
+def _next_reach(parsed_bytes: int) -> int:
+    """Search further after each success, so that the search that finally fails wastes little."""
+    return min(PIECE_BYTES, _PROBE_BYTES + 2 * parsed_bytes)
 
 
 def _separator(body: bytes, at: int, closing: bytes) -> tuple[int, bool]:

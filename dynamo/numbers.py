@@ -15,7 +15,7 @@ from dynamo.limits import NUMBER_DIGITS_MAX, NUMBER_EXPONENT_MAX, NUMBER_EXPONEN
 from dynamo.wording import TwoWordings
 
 _SYNTAX: Final = re.compile(r"([+-]?)([0-9]*)(?:\.([0-9]*))?(?:[eE]([+-]?[0-9]+))?")
-_CANONICAL_FRACTION: Final = re.compile(r"-?(?:0|[1-9][0-9]*)\.[0-9]*[1-9]")
+_CANONICAL_FRACTION: Final = re.compile(r"-?(?:0|[1-9][0-9]*)\.[0-9]++(?<!0)")
 
 # Enough precision to add any two canonical numbers exactly, because their digits span at most 126 + 130 + 38 places.
 _EXACT: Final = Context(prec=NUMBER_EXPONENT_MAX - NUMBER_EXPONENT_MIN + NUMBER_DIGITS_MAX + 2)
@@ -134,12 +134,15 @@ def size_bytes(text: str) -> int:
     if text == "0":
         return 1
     sign = 1 if text[0] == "-" else 0
-    whole, _, fraction = text[sign:].partition(".")
-    if not fraction:
-        return 1 + (len(whole.rstrip("0")) + 1) // 2 + sign
-    if whole == "0":
-        return 1 + (len(fraction.lstrip("0")) + 1) // 2 + sign
-    return 1 + (len(whole) + 1) // 2 + (len(fraction) + 1) // 2 + sign
+    point = text.find(".")
+    if point < 0:
+        return 1 + (len(text.rstrip("0")) - sign + 1) // 2 + sign
+    if text[sign] != "0":
+        return 1 + (point - sign + 1) // 2 + (len(text) - point) // 2 + sign
+    first = point + 1
+    while text[first] == "0":
+        first += 1
+    return 1 + (len(text) - first + 1) // 2 + sign
 
 
 def _result(exact: Decimal) -> str:

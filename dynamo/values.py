@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 from binascii import a2b_base64
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from decimal import Decimal
 from typing import Any, Final
 
@@ -105,7 +106,7 @@ def value_size(value: AttributeValue) -> int:
         if kind == "M":
             return 3 + len(inner) + item_size(inner)
         if kind == "L":
-            return 3 + len(inner) + sum(map(value_size, inner))
+            return 3 + len(inner) + _elements_size(inner)
         if kind == "SS":
             return sum(len(element.encode()) for element in inner)
         if kind == "NS":
@@ -113,6 +114,14 @@ def value_size(value: AttributeValue) -> int:
         if kind == "BS":
             return sum(map(_decoded_bytes, inner))
     return 1  # BOOL and NULL
+
+
+def _elements_size(elements: list[AttributeValue]) -> int:
+    # A list of numbers, such as a vector, is measured without a call of `value_size` for each element.
+    if elements and "N" in elements[0]:
+        with suppress(KeyError):
+            return sum([numbers.size_bytes(element["N"]) for element in elements])
+    return sum(map(value_size, elements))
 
 
 def item_size(item: Item) -> int:
@@ -327,7 +336,12 @@ def _list(inner: Any, level: int) -> list[AttributeValue]:
     if type(inner) is not list:
         check_attribute_value({"L": inner})
     elements: list[Any] = inner
+    may_nest = level < NESTING_LEVELS_MAX
     for index, element in enumerate(elements):
+        # A vector has thousands of numbers, so they are handled inline.
+        if may_nest and type(element) is dict and len(element) == 1 and type(text := element.get("N")) is str:
+            element["N"] = normalize(text)
+            continue
         replaced = _canonical(element, level + 1)
         if replaced is not element:
             elements[index] = replaced

@@ -14,6 +14,7 @@ import struct
 from collections.abc import Mapping
 from dataclasses import dataclass
 from decimal import Decimal
+from operator import itemgetter
 from typing import Final
 
 from dynamo.keys import KeyAttribute
@@ -22,6 +23,8 @@ from dynamo.values import AttributeValue, Item, item_size
 
 FLOAT_BYTES: Final = 4
 FLOAT_MAX: Final = 3.4028235e38
+
+_number_of: Final = itemgetter("N")
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,9 +77,9 @@ class VectorDefinition:
 
 
 def pack(elements: list[AttributeValue]) -> bytes | None:
-    """Pack canonical values as 32-bit floats. Returns None unless all of them are numbers within range."""
+    """Pack validated values as 32-bit floats. Returns None unless all of them are numbers within range."""
     try:
-        floats = [float(element["N"]) for element in elements]
+        floats = list(map(float, map(_number_of, elements)))
     except KeyError:
         return None
     return struct.pack(f"<{len(floats)}f", *floats) if max(map(abs, floats)) <= FLOAT_MAX else None

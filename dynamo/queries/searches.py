@@ -6,6 +6,7 @@ HASH attribute, and then those of each term against the search schema.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
@@ -35,6 +36,7 @@ from dynamo.queries.search_filters import SEARCH_CONDITION, Term, term_of
 from dynamo.values import AttributeValue, Item, canonical_value
 from dynamo.vectors import FLOAT_BYTES, pack
 
+_PLAIN_NUMBERS: Final = re.compile(r"(?:-?+[0-9]{1,9}+(?:\.[0-9]{1,29}+)?(?:e-[0-9]{1,2})?,)*")
 _FUNCTIONS: Final = ("attribute_exists", "attribute_not_exists")
 _RANGE_OPERATORS: Final = ("<", "<=", ">", ">=", "BETWEEN")
 
@@ -74,7 +76,7 @@ def parse_search(request: Mapping[str, Any], values: Item | None) -> Search:
 
 def _packed(elements: list[Any]) -> bytes:
     try:
-        if vector := pack([canonical_value(element) for element in elements]):
+        if vector := pack(elements if _are_plain_numbers(elements) else canonical_value({"L": elements})["L"]):
             return vector
     except DynamoError as error:
         if error.code != "ValidationException":
@@ -83,6 +85,16 @@ def _packed(elements: list[Any]) -> bytes:
         "Search vector contains invalid values. "
         "All values in the search vector must be a 32-bit floating-point number attribute"
     )
+
+
+def _are_plain_numbers(elements: list[Any]) -> bool:
+    """Whether all elements are valid numbers in a usual notation. They can then be packed without a canonical form."""
+    try:
+        joined = ",".join([element["N"] for element in elements]) + ","
+    except (KeyError, TypeError):
+        return False
+    is_one_each = joined.count(",") == sum(map(len, elements)) == len(elements)
+    return is_one_each and _PLAIN_NUMBERS.fullmatch(joined) is not None
 
 
 def _filtered(vector: bytes, condition: Condition, names: Mapping[str, str] | None, values: Item | None) -> Search:

@@ -104,6 +104,7 @@ def test_canonical_value(value: dict[str, Any], canonical: dict[str, Any]) -> No
         ),
         pytest.param(nested(32), TOO_DEEP, id="32 maps around a leaf"),
         pytest.param(nested(32, kind="L"), TOO_DEEP, id="32 lists around a leaf"),
+        pytest.param(nested(32, {"N": "1"}, kind="L"), TOO_DEEP, id="32 lists around a number"),
         pytest.param(nested(400), TOO_DEEP, id="very deep"),
         pytest.param({"M": {"": {"S": "x"}}}, "Empty attribute name", id="empty name in a map"),
     ],
@@ -213,6 +214,12 @@ def test_sets_are_kept_in_order(kind: str, sent: list[str], kept: list[str]) -> 
 
 def test_an_empty_name_is_reported_before_bad_values() -> None:
     assert refusal({"a": nested(40), "": {"S": "x"}}) == ("ValidationException", "Empty attribute name")
+
+
+def test_a_list_that_starts_with_numbers_can_hold_anything() -> None:
+    listed = values.canonical_value({"L": [{"N": "1.50"}, {"N": "2e1", "S": None}, {"S": "abc"}]})
+    assert listed == {"L": [{"N": "1.5"}, {"N": "20"}, {"S": "abc"}]}
+    assert values.value_size(listed) == 3 + 3 + sum(map(values.value_size, listed["L"]))
 
 
 def test_lone_surrogates_do_not_pass_the_parser() -> None:

@@ -255,3 +255,27 @@ def test_the_first_of_several_errors_is_reported(text: str, message: str) -> Non
 @pytest.mark.parametrize(("count", "message"), [(51, TOO_MANY), (1, UNUSED)], ids=["after the limit", "before HASH"])
 def test_an_unused_value_is_the_last_error_of_the_expression(count: int, message: str) -> None:
     assert error_of(" AND ".join(["cost = :5"] * count), {":spare": {"S": "s"}}) == message
+
+
+@pytest.mark.parametrize(
+    "element",
+    [
+        {"N": "1,2"},
+        {"N": "1", "S": "x"},
+        {"N": "1e-131"},
+        {"N": "1." + "1" * 38},
+        {"N": "nan"},
+        {"N": "1_0"},
+        {"N": ""},
+    ],
+)
+def test_an_invalid_number_in_a_plain_search_vector_is_refused(element: dict[str, str]) -> None:
+    with pytest.raises(DynamoError, match="Search vector contains invalid values"):
+        parse_search({"TopK": 1, "SearchVector": [{"N": "0.5"}, element]}, None)
+
+
+def test_every_notation_of_a_search_vector_is_packed_alike() -> None:
+    plain, other = ([{"N": text} for text in texts] for texts in (["0.50", "2e-03", "07"], [".5", "2E-3", "+7"]))
+    assert parse_search({"TopK": 1, "SearchVector": plain}, None) == parse_search(
+        {"TopK": 1, "SearchVector": other}, None
+    )

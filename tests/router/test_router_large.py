@@ -66,11 +66,19 @@ def test_what_is_no_json_is_none_in_pieces_either(value: Any, at: int, inserted:
         json.dumps([[[["deep"] * 3000] * 2] * 2] * 2),
         json.dumps({str(number): {"S": "z"} for number in range(5000)}),
         "[" * 100 + "]" * 100,
+        json.dumps([{"L": [{"N": str(number)} for number in range(2000)]}] * 3),
+        json.dumps(["a", "b,c", "d]", {"e": 1, "f": 2}] * 2000),
     ],
-    ids=["a list", "texts", "lists of lists", "a map", "levels"],
+    ids=["a list", "texts", "lists of lists", "a map", "levels", "vectors", "commas and brackets inside elements"],
 )
 def test_what_is_larger_than_a_piece(text: str) -> None:
     assert loads(text.encode()) == json.loads(text)
+
+
+@pytest.mark.parametrize("text", [b"[ ,1]", b"[1,,2]", b"[1,2,]", b"[1 2,3]", b'[{"a":1,2]'])
+def test_a_misplaced_comma_in_a_list_is_refused(text: bytes) -> None:
+    with pytest.raises(orjson.JSONDecodeError):
+        loads(text)
 
 
 def test_levels_beyond_all_items_are_refused() -> None:
