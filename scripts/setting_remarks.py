@@ -80,7 +80,8 @@ REMARKS: Mapping[str, str] = MappingProxyType(
         "would otherwise fall too far behind the partition's writes.",
         "membership.rebuild_bytes_per_s": "Raises that limit while one of the partition's replicas is down.",
         "vectors.search_bytes_max": "A search is refused if the index entries that it must examine are larger than "
-        "this in total, or if there are more than one for every 1,024 bytes of it.",
+        "this in total, or if there are more than one for every 1,024 bytes of it. A node's cache of searched entries "
+        "is no larger than this.",
         "vectors.creating_ms": "Minimum time for which an added vector index reports `Backfilling: false`. The default "
         "of a temporary cluster is 0.",
         "vectors.backfilling_ms": "Minimum time for which it then reports `Backfilling: true`. The default of a "

@@ -86,6 +86,18 @@ def differences_of(
     return differences
 
 
+def stale_blocks(state: PartitionState) -> list[bytes]:
+    """Return the first key of each cached block of vectors that differs from a scan of its range."""
+    stale = []
+    for block in state.vector_blocks.blocks:
+        values = [value for _, value in state.scan(block.start, block.end)]
+        entries = [record_json(value).split(b"\x00", 1) for value in values]
+        scanned = [one[0] for one in entries], b"".join(one[1] for one in entries), sum(map(record_size, values))
+        if (block.attributes, block.vectors, block.bytes_read) != scanned:
+            stale.append(block.start)
+    return stale
+
+
 def _ring_of(states: dict[int, PartitionState]) -> PartitionRing:
     founding = ring_over(tuple(sorted(group_id for group_id, state in states.items() if not state.lineage.parent)))
     slices = sorted((state.lineage.first_hash or founding.range_of(one)[0], one) for one, state in states.items())

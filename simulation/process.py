@@ -109,6 +109,8 @@ class Process(Incarnation):
                 streams=machine.knobs.streams,
                 membership=machine.knobs.membership,
                 vectors=machine.knobs.vectors,
+                # About ten blocks, so that some seeds evict them.
+                vector_cache_bytes=50_000,
                 **_automatic_splits(machine.knobs),
             ),
             store=self.store,

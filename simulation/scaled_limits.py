@@ -10,7 +10,7 @@ from node.encryption import store, upkeep
 from node.evaluation import raw_pages, search_pages
 from node.indexing import backfill, feeder
 from node.leader import indexes
-from node.machine import requests, transactions
+from node.machine import requests, transactions, vector_cache
 from node.storage import identity
 from router import limits
 from services.archive import chain, runs
@@ -39,7 +39,8 @@ def seed_limits(knobs: Knobs) -> Iterator[None]:
         (backfill, "STEP_ITEMS_MAX"): knobs.index_limits.step_items_max,
         (feeder, "BATCH_RECORDS_MAX"): knobs.index_limits.batch_records_max,
         (indexes, "BACKFILL_OUTBOX_RECORDS_MAX"): knobs.index_limits.backfill_outbox_records_max,
-        (search_pages, "PAGE_ENTRIES_MAX"): knobs.search_page_entries,
+        (search_pages, "BLOCK_ENTRIES_MAX"): knobs.search_page_entries,
+        (vector_cache, "IDLE_S_MIN"): 0.5,
         (limits, "TICK_MS"): knobs.router_tick_ms,
     }
     if knobs.object_bytes:

@@ -102,6 +102,7 @@ class HostSettings:
     windows_bytes: int = 1 << 40
     # The number of Query and Scan pages that may be read concurrently.
     pages_max: int = 128
+    vector_cache_bytes: int = 64 << 20
     # A node counts as busy if at least this many operations and messages arrive for one turn.
     busy_arrivals: int = 4
 

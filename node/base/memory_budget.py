@@ -1,7 +1,8 @@
 """Divides a node's memory among its parts. Pure.
 
-Invariant: peak usage fits, counting memtables, the block cache, in-memory logs, entries in flight to followers, and
-requests with their responses. If the configured sizes do not fit, all shrink together, down to their minimums.
+Invariant: peak usage fits, counting memtables, the block cache, cached vectors, in-memory logs, entries in flight to
+followers, and requests with their responses. If the configured sizes do not fit, all shrink together, down to their
+minimums.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ _MEMTABLES_SHARE = 0.30
 _LOGS_SHARE = 0.23
 _WINDOWS_SHARE = 0.10
 _REQUESTS_SHARE = 0.15
+_VECTORS_SHARE = 0.02
 # The peak number of memtables. Full ones wait for a flush while new ones fill, in both the log and the item family.
 _MEMTABLES = 6
 # An entry in flight to a follower exists in the frame, in its encoded form and in gRPC's buffers.
@@ -45,6 +47,7 @@ class MemoryPlan:
     requests_bytes: int
     # The number of Query and Scan pages that may be read concurrently.
     pages_max: int
+    vector_cache_bytes: int
 
 
 def plan(memory_bytes: int, settings: ClusterSettings, window_bytes: int) -> MemoryPlan:
@@ -60,15 +63,20 @@ def plan(memory_bytes: int, settings: ClusterSettings, window_bytes: int) -> Mem
     # If the logs' minimum exceeds their share, the store gives up the difference, but keeps a sixth of its own.
     excess = max(0, groups * _LOG_BYTES_MIN - logs) * RATIO_FOR_PRESENT_MAX
     for_store = max(free / 6, free - excess / (_MEMTABLES_SHARE + _CACHE_SHARE))
+    memtable = _fitting(storage.memtable_bytes, for_store * _MEMTABLES_SHARE / _MEMTABLES, MIB)
+    block_cache = _fitting(storage.block_cache_bytes, for_store * _CACHE_SHARE, MIB)
+    # Cached vectors also get the part of the store's share that its settings leave unused.
+    unused = max(0, for_store * (_MEMTABLES_SHARE + _CACHE_SHARE) - _MEMTABLES * memtable - block_cache)
     return MemoryPlan(
-        memtable_bytes=_fitting(storage.memtable_bytes, for_store * _MEMTABLES_SHARE / _MEMTABLES, MIB),
-        block_cache_bytes=_fitting(storage.block_cache_bytes, for_store * _CACHE_SHARE, MIB),
+        memtable_bytes=memtable,
+        block_cache_bytes=block_cache,
         log_bytes_kept=_fitting(replication.log_bytes_kept, logs / groups, _LOG_BYTES_MIN),
         append_window_bytes=_fitting(window_bytes, windows / groups, _WINDOW_BYTES_MIN),
         logs_bytes=int(logs),
         windows_bytes=int(windows),
         requests_bytes=max(MIB, requests),
         pages_max=max(4, min(PAGES_MAX, requests // (2 * MIB))),
+        vector_cache_bytes=_fitting(settings.vectors.search_bytes_max, free * _VECTORS_SHARE + unused, 0),
     )
 
 

@@ -34,6 +34,7 @@ from dynamo.vectors import packed_item_size, split_entry
 from node.evaluation.cost import INLINE_WORK_MAX, expression_work, json_work
 from node.machine.history import History
 from node.machine.lineage import Lineage
+from node.machine.vector_cache import ReplicaBlocks
 from node.storage import keyspace
 from replication.ports import NotCached, misses_of
 from wire import data_pb2
@@ -59,6 +60,7 @@ class Rows(Protocol):
     dropped_tables: set[int]
     history: History
     lineage: Lineage
+    vector_blocks: ReplicaBlocks
 
     def get_cached(self, logical_key: bytes) -> bytes | None: ...
 

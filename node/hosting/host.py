@@ -85,6 +85,7 @@ class NodeHost:
             partial(self._compute, "reads"),
             self.disk_reads.try_load,
             settings.pages_max,
+            settings.vector_cache_bytes,
         )
         self._cluster = self._create_cluster_view(settings)
         parts = NodeParts(

@@ -29,6 +29,7 @@ from node.machine.history import History
 from node.machine.indexes import SEQUENCE_OFFSET_BITS, OutboxRecord, change_in
 from node.machine.installer import Installer
 from node.machine.splits import split_state
+from node.machine.vector_cache import ReplicaBlocks
 from node.storage import keyspace
 from node.storage.shared_prefixes import SharedPrefixes
 from replication.ports import Family, Store
@@ -74,6 +75,7 @@ class PartitionState:
         self.births: Births | None = None
         self.group_id = group_id
         self.is_deleted = False
+        self.vector_blocks = ReplicaBlocks()
         self._hybrid_clock = hybrid_clock
         # Returns all states on this store. A batch written in mid-turn must include the applied index of each.
         self.sharing_batch: Callable[[], list[PartitionState]] = lambda: [self]
@@ -163,12 +165,19 @@ class PartitionState:
         result = self._applier.apply(entry, index, self._hybrid_time)
         skipped = result.gone | result.repeated if isinstance(result, SkippedMutations) else _NO_POSITIONS
         self.history.end_entry(self._hybrid_time, index, skipped)
+        if not entry.is_plain:
+            self._finish_records(entry)
         if version == SPLIT_ENTRY_VERSION:
             self._split(entry.split)
-        elif self.lineage.is_shared and not entry.is_plain:
-            for drop in entry.drop_tables:
-                self._finish_drop(drop.table_id)
         return result
+
+    def _finish_records(self, entry: log_pb2.LogEntry) -> None:
+        """Discard the cached vectors that an applied entry has outdated, and finish its drops."""
+        self.vector_blocks.note_feeds(entry.feeds)
+        for drop in entry.drop_tables:
+            self.vector_blocks.note_change(*keyspace.table_range(drop.table_id))
+            if self.lineage.is_shared:
+                self._finish_drop(drop.table_id)
 
     def _finish_drop(self, table_id: int) -> None:
         """Delete a dropped table's whole key range, once every partition with the same rows prefix has dropped it.
@@ -194,6 +203,7 @@ class PartitionState:
         if not self.lineage.can_split_at(split.first_hash):
             return
         split.index, split.hybrid_time = self._index, self._hybrid_time
+        self.vector_blocks.note_change()
         births = self.births
         creates_child = births is not None and births.begin(self.group_id, split)
         split_state(self._generation, self.history, self._shared, split, creates_child=creates_child)
@@ -253,6 +263,7 @@ class PartitionState:
     def delete(self) -> None:
         """Add the deletion of all generations to the batch. The state must not be used afterwards."""
         self.is_deleted = True
+        self.vector_blocks.note_change()
         self.history.release_snapshots()
         if self.lineage.is_shared:
             self._delete_generation()
@@ -285,6 +296,7 @@ class PartitionState:
                 if must_split:
                     self._split(copy(split))
         self._delete_generation()
+        self.vector_blocks.note_change()
         self._use_generation(staged, own)
         self._index, self._hybrid_time = index, hybrid_time
         self._hybrid_clock.observe(hybrid_time)
@@ -327,6 +339,7 @@ class PartitionState:
             self.history = History(self._store, self._prefix, self.lineage)
             self._applier = self._new_applier()
         self.history.batch_written(self._hybrid_time)
+        self.vector_blocks.has_unwritten = False
 
     # ------------------------------------------------------------------ indexes
     @property

@@ -209,6 +209,7 @@ def host_settings(start: StartOptions, memory: MemoryPlan, partitions: dict[int,
         leaders_az=settings.leaders_az,
         requests_bytes=memory.requests_bytes,
         pages_max=memory.pages_max,
+        vector_cache_bytes=memory.vector_cache_bytes,
         logs_bytes=memory.logs_bytes,
         windows_bytes=min(memory.windows_bytes, QUEUED_BYTES_MAX // 2),
     )

@@ -26,6 +26,7 @@ from node.evaluation.search_pages import SearchReader
 from node.evaluation.split_ranges import is_moved
 from node.evaluation.stream_pages import read_page
 from node.evaluation.writes import Decision
+from node.machine.vector_cache import VectorCache
 from node.sessions.router import QUEUED_BYTES_MAX, RouterSession
 from node.storage.errors import StoreError
 from replication.ports import Miss, NotCached
@@ -72,9 +73,11 @@ class RangeSlices:
         compute: Compute,
         try_load: Callable[[list[Miss], Callable[[], None]], bool],
         pages_max: int = READS_OPEN_MAX,
+        vector_cache_bytes: int = 0,
     ) -> None:
         """`wants_callback` schedules a call of `run`. `pages_max` is the number of started reads that fit in memory."""
         self._pages_max = pages_max
+        self.vector_cache = VectorCache(vector_cache_bytes)
         self._wants_callback = wants_callback
         self._monotonic = monotonic
         self._compute = compute
@@ -200,8 +203,10 @@ class RangeSlices:
             return
         reader = read.reader
         if reader is None:
-            reader_type = SearchReader if operation.range.HasField("search") else RangeReader
-            reader = read.reader = reader_type(read.rows, operation, self._monotonic)
+            if operation.range.HasField("search"):
+                reader = read.reader = SearchReader(read.rows, operation, self._monotonic, self.vector_cache)
+            else:
+                reader = read.reader = RangeReader(read.rows, operation, self._monotonic)
         if read.error is not None:
             raise read.error
         if not reader.is_done:

@@ -2,7 +2,8 @@
 
 The indexes that it adds and drops are vector indexes. Scores are recomputed here, without the production code.
 Invariants: a search returns distinct, committed items that meet its conditions, best first. It misses no fixed item
-once every replica has synced their entries, and no item at all once the cluster is quiescent.
+once every replica has synced their entries, and no item at all once the cluster is quiescent. Every cached block
+equals a scan of its range.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from runtime.hybrid_clock import HybridClock
 from runtime.json_type import Json
 from simulation.disks.contents import DiskContents
 from simulation.encryption.plaintext import VECTOR_MARKER
+from simulation.index_rows import stale_blocks
 from simulation.workloads.base import concurrently
 from simulation.workloads.indexes import Indexes, string_attributes
 from simulation.workloads.registers import key_of, value_in
@@ -163,6 +165,7 @@ class Vectors(Indexes):
         was_searchable = name in self._searchable
         required = self.fixed if was_searchable and self._is_settled(name) else []
         response = await self.send(worker, "SearchVectors", request)
+        self.check_caches()
         if not response.is_ok:
             must_exist = was_searchable and name in (*_INITIAL, *self._added_names)
             if must_exist or not any(text in response.code for text in _NOT_SEARCHABLE):
@@ -177,6 +180,12 @@ class Vectors(Indexes):
         if problem := search.problem_in(results, scanned or possible, scanned or required):
             raise self.violation(f"a search {problem}: {request} returned {results}")
         return True
+
+    def check_caches(self) -> None:
+        for process in self.context.processes():
+            for group_id, state in process.data_states().items():
+                if stale := stale_blocks(state):
+                    raise self.violation(f"cached vectors of group {group_id} differ from a scan at {stale}")
 
     def index_id(self, name: str) -> int:
         table = self._newest_table()

@@ -39,6 +39,7 @@ def test_the_peak_usage_of_the_memory_plan_fits_the_limit(memory_mib: int, parti
     busiest = (
         BASE_BYTES
         + planned.block_cache_bytes
+        + planned.vector_cache_bytes
         + 6 * planned.memtable_bytes
         + RATIO_FOR_PRESENT_MAX * groups * per_group.log_bytes_kept
         + 3 * 2 * groups * per_group.append_window_bytes
@@ -54,6 +55,7 @@ def test_the_configured_sizes_are_used_if_memory_suffices() -> None:
     storage, replication = SETTINGS.storage, SETTINGS.replication
     assert (planned.memtable_bytes, planned.block_cache_bytes) == (storage.memtable_bytes, storage.block_cache_bytes)
     assert (planned.log_bytes_kept, planned.append_window_bytes) == (replication.log_bytes_kept, WINDOW_BYTES)
+    assert planned.vector_cache_bytes == SETTINGS.vectors.search_bytes_max
     assert plan(8192 * MIB, SETTINGS, WINDOW_BYTES).pages_max == PAGES_MAX
 
 

@@ -434,6 +434,10 @@ class Slices:
         return self.shelf.state.lineage
 
     @property
+    def vector_blocks(self):
+        return self.shelf.state.vector_blocks
+
+    @property
     def dropped_tables(self) -> set[int]:
         return self.shelf.state.dropped_tables
 

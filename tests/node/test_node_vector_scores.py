@@ -8,7 +8,10 @@ import struct
 
 import pytest
 
-from node.evaluation.vector_scores import closest, unpacked
+from node.evaluation import vector_scores
+from node.evaluation.vector_scores import unpacked
+from node.machine.vector_cache import Block
+from wire import data_pb2
 
 pytestmark = pytest.mark.unit
 
@@ -17,6 +20,16 @@ LARGEST = 3.4028234663852886e38
 
 def packed(*floats: float) -> bytes:
     return struct.pack(f"<{len(floats)}f", *floats)
+
+
+def closest(function, target, vectors, below, top_k=1000, is_wanted=bool):
+    """Search blocks of seven vectors. An entry's attributes are its position."""
+    search = data_pb2.VectorSearch(distance=function, vector=target, top_k=top_k, below=below)
+    positions = [b"%d" % at for at in range(len(vectors))]
+    blocks = [
+        Block(b"", b"", positions[at : at + 7], b"".join(vectors[at : at + 7])) for at in range(0, len(vectors), 7)
+    ]
+    return [(match.distance, int(match.attributes)) for match in vector_scores.closest(search, blocks, is_wanted)]
 
 
 def plain_distance(function: str, *vectors: bytes) -> float:
@@ -54,6 +67,31 @@ def test_a_score_depends_only_on_its_two_vectors(function: str, dimensions: int)
 )
 def test_extreme_vectors(function: str, left: tuple[float], right: tuple[float], distance: float) -> None:
     assert closest(function, packed(*left), [packed(*right)], math.inf) == [(distance, 0)]
+
+
+@pytest.mark.parametrize("scale", [1e-44, 1e-30, 1.0, 1e19, 1.5e38])
+@pytest.mark.parametrize("function", ["COSINE", "EUCLIDEAN", "DOT_PRODUCT"])
+def test_rounding_in_single_precision_never_hides_a_better_vector(function: str, scale: float) -> None:
+    """The vectors differ by about as much as single precision loses, so their estimates are in the wrong order."""
+    draw = random.Random(scale)
+    centre = [draw.uniform(-2, 2) * scale for _ in range(64)]
+    vectors = [packed(*[x * (1 + draw.uniform(-2e-7, 2e-7)) for x in centre]) for _ in range(90)] + [bytes(256)]
+    for target in (vectors[3], packed(*[draw.uniform(-1, 1) for _ in centre]), bytes(256)):
+        everything = closest(function, target, vectors, math.inf)
+        assert len(everything) == len(vectors)
+        assert closest(function, target, vectors, math.inf, 3) == everything[:3]
+        below = everything[40][0]
+        assert closest(function, target, vectors, below) == [one for one in everything if one[0] < below]
+        odd = [one for one in everything if one[1] % 2]
+        assert closest(function, target, vectors, math.inf, 5, lambda position: int(position) % 2) == odd[:5]
+
+
+def test_entries_that_cannot_be_among_the_best_are_not_filtered() -> None:
+    filtered: list[bytes] = []
+    vectors = [packed(float(number)) for number in range(1000)]
+    best = closest("EUCLIDEAN", packed(0), vectors, math.inf, 2, lambda one: not filtered.append(one))
+    assert best == [(0.0, 0), (1.0, 1)]
+    assert len(filtered) < 50
 
 
 def test_floats_are_returned_as_their_shortest_decimals() -> None:

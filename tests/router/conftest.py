@@ -6,6 +6,7 @@ import random
 import sys
 from collections.abc import Callable, Iterator
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +20,7 @@ from node.evaluation.search_pages import SearchReader
 from node.evaluation.split_ranges import is_moved
 from node.indexing.changes import put_of, version_of
 from node.machine.lineage import Lineage
+from node.machine.vector_cache import ReplicaBlocks, VectorCache
 from node.storage import keyspace
 from node.storage.in_memory import MemoryStore
 from router.access.authorizer import Authorizer
@@ -57,6 +59,7 @@ class MemoryRows:
         self.dropped_tables: set[int] = set()
         self.rows: dict[bytes, bytes] = {}
         self.lineage = Lineage(MemoryStore(), b"")
+        self.vector_blocks = ReplicaBlocks()
 
     def get_cached(self, logical_key: bytes) -> bytes | None:
         return self.rows.get(logical_key)
@@ -307,7 +310,8 @@ class StoreBench:
         return data_pb2.Result(status=data_pb2.OK)
 
     def _serve_range(self, operation: data_pb2.Operation) -> data_pb2.Result:
-        reader_type = SearchReader if operation.range.HasField("search") else RangeReader
+        is_search = operation.range.HasField("search")
+        reader_type = partial(SearchReader, cache=VectorCache(0)) if is_search else RangeReader
         reader = reader_type(self.partitions[operation.partition], operation, ManualClock().monotonic)
         try:
             while not reader.is_done:

@@ -206,6 +206,7 @@ def test_a_disabled_key_refuses_every_path_until_it_is_enabled(cluster: LocalClu
     shard = streams.describe_stream(**stream)["StreamDescription"]["Shards"][0]["ShardId"]
     iterator = streams.get_shard_iterator(**stream, ShardId=shard, ShardIteratorType="TRIM_HORIZON")["ShardIterator"]
     select = {"Statement": f"SELECT * FROM {name} WHERE pk = 'a'"}
+    assert search()["SearchResults"] == [], "the nodes now have the index in their caches"
 
     table.kms.disable_key(KeyId=arn)
     assert table.shown()["TableStatus"] == INACCESSIBLE

@@ -12,6 +12,7 @@ from scripted_cluster import ScriptedCluster
 
 from dynamo.queries import search_filters
 from node.indexing import changes
+from node.machine.vector_cache import ReplicaBlocks
 from router.operations.search_vectors import _PagePending, _SearchRun
 from simulation.knobs import Encryption, Fault, Load
 from simulation.moves import Operator
@@ -195,8 +196,14 @@ def compare_numbers_exactly(patch: Patch) -> None:
     patch.setattr(search_filters, "_comparable", lambda value: Decimal(value["N"]) if "N" in value else value["S"])
 
 
+def keep_outdated_blocks(patch: Patch) -> None:
+    """Changes to an index leave its cached blocks in place."""
+    patch.setattr(ReplicaBlocks, "note_feeds", lambda _blocks, _feeds: None)
+
+
 SHAPE = {"loads": (Load.VECTORS,), "faults": (Fault.KILL,), "more": {"faults_end_s": 3.0, "adds_index": False}}
 CASES = [
+    Defect(defect=keep_outdated_blocks, found_as="differ from a scan", **SHAPE),
     Defect(defect=bound_pages_by_the_best_match, found_as="a search misses", **SHAPE),
     Defect(defect=keep_outdated_vectors, found_as="a search (has the wrong result|misses)", **SHAPE),
     Defect(defect=compare_numbers_exactly, found_as="a search (has the wrong result|misses)", **SHAPE),
