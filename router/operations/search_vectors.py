@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from operator import itemgetter
-from typing import Any, Final
+from typing import Any, Final, NoReturn
 
 import orjson
 
@@ -26,6 +26,7 @@ from router.operations.items import failure_error, result_error
 from router.operations.metering import CAPACITY_MODES
 from router.operations.parameters import ParameterNames, canonical_values
 from router.operations.range_pages import eventual_read_kind
+from router.operations.search_limit import SizeSamples
 from router.operations.tables import denied, find_active, require_level
 from router.routing.partition_map import RangeSlice
 from router.routing.pending import Failure
@@ -112,6 +113,9 @@ class _SearchRun:
         # The distance and item JSON of the best matches so far, best first. Items beyond the response limit are empty.
         self._best: list[tuple[float, bytes]] = []
         self._entries_read = self._bytes_read = 0
+        # Set once the index looks too large. The next page then waits until the samples are done.
+        self._samples: SizeSamples | None = None
+        self._next_start = b""
         self._began_s = services.clock.monotonic()
 
     def begin(self) -> None:
@@ -123,18 +127,27 @@ class _SearchRun:
 
     def continue_at(self, start: bytes, ticket: Ticket | None) -> None:
         """Request another page under the first page's ticket, so that a search is never throttled halfway."""
-        pending = self._page_at(start)
+        samples = self._samples
+        if samples is None or samples.is_done:
+            pending = self._page_at(start)
+        else:
+            pending = self._read_of(*samples.draw_range())
+            pending.range = data_pb2.RangeRead(start=pending.part.start, end=pending.part.end, count_only=True)
         pending.ticket = ticket
         self.services.port.submit(pending)
 
     def _page_at(self, start: bytes) -> _PagePending:
-        partition_map = self.services.copy.partition_map
-        assert partition_map is not None, "a table and the map come from the same catalog"
-        part = partition_map.slices(start, self._range.end)[0]
-        pending = _PagePending(self, eventual_read_kind(self._table, self._index), self._index.index_id, part)
-        pending.range = data_pb2.RangeRead(start=part.start, end=part.end, search=self._search)
+        pending = self._read_of(start, self._range.end)
+        pending.range = data_pb2.RangeRead(start=pending.part.start, end=pending.part.end, search=self._search)
         pending.expressions = self._expressions
         return pending
+
+    def _read_of(self, start: bytes, end: bytes) -> _PagePending:
+        """Prepare a read of the part of a range that is in the first of its partitions."""
+        partition_map = self.services.copy.partition_map
+        assert partition_map is not None, "a table and the map come from the same catalog"
+        part = partition_map.slices(start, end)[0]
+        return _PagePending(self, eventual_read_kind(self._table, self._index), self._index.index_id, part)
 
     def received(self, pending: _PagePending, result: data_pb2.Result) -> None:
         """Add a page, and then request the next one or respond. Raises DynamoError."""
@@ -146,13 +159,23 @@ class _SearchRun:
             raise self.services.capacity.throttled_request("SearchVectors", [pending])
         if result.status != data_pb2.OK:
             raise result_error(result)
-        self._count(result, pending.ticket)
         if self.services.clock.monotonic() > self._began_s + SEARCH_S_MAX:
             raise service_unavailable(f"The search did not finish within Trizone's limit of {SEARCH_S_MAX} seconds")
+        if self._samples is not None and not self._samples.is_done:
+            self._samples.add(result.scanned, result.bytes_read)
+            if self._samples.is_exceeded:
+                self._refuse(pending.ticket)
+            self.continue_at(self._next_start, pending.ticket)
+            return
+        self._count(result, pending.ticket)
         if result.item:
             self._merge(data_pb2.VectorMatches.FromString(result.item))
         if result.last_key:
-            self.continue_at(result.last_key + b"\x00", pending.ticket)
+            # Only the keys of an index without a HASH attribute are spread over the ring.
+            if self._samples is None and not self._range.start:
+                self._samples = self._limit.samples_if_suspect(self._entries_read, self._bytes_read, result.last_key)
+            self._next_start = result.last_key + b"\x00"
+            self.continue_at(self._next_start, pending.ticket)
         elif pending.part.end != self._range.end:
             self.continue_at(pending.part.end, pending.ticket)
         else:
@@ -176,9 +199,12 @@ class _SearchRun:
         self._entries_read += page.scanned
         self._bytes_read += page.bytes_read
         if self._limit.is_exceeded(self._entries_read, self._bytes_read):
-            self._charge(ticket)
-            self._limit.remember(self._range_id, self._began_s, self.services.clock.monotonic())
-            raise self._limit.error(self._index.name)
+            self._refuse(ticket)
+
+    def _refuse(self, ticket: Ticket | None) -> NoReturn:
+        self._charge(ticket)
+        self._limit.remember(self._range_id, self._began_s, self.services.clock.monotonic())
+        raise self._limit.error(self._index.name)
 
     def _charge(self, ticket: Ticket | None) -> float:
         """Charge for the entries examined, even if the search is then refused for its size. Returns the bytes."""

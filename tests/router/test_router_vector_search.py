@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import random
+from collections.abc import Iterable
 from typing import Any
 
 import orjson
@@ -12,10 +13,11 @@ from vector_requests import numbers, vector_index
 
 from dynamo.keys import KeyAttribute, KeySchema
 from dynamo.requests.vector_indexes import parse_vector_indexes
+from dynamo.vectors import encode_entry
 from node.storage import keyspace
 from router.limits import CATALOG_READ_INTERVAL_MS_MAX, SEARCH_S_MAX
 from router.operations.index_messages import index_message
-from router.operations.search_limit import SearchLimit
+from router.operations.search_limit import SearchLimit, SizeSamples
 from router.routing.pending import Failure
 from wire import catalog_pb2
 from wire.levels import SEARCH_FILTERS_LEVEL, needs_finished_upgrade
@@ -177,6 +179,46 @@ def test_a_search_stops_reading_at_its_size_limit(store_bench: Any, allowed: int
     bench.served.clear()
     assert bench.call("SearchVectors", SEARCH).error == (code, message)
     assert len(bench.served) == 1
+
+
+def sampled_bench(store_bench: Any, places: Iterable[float]) -> Any:
+    """An index with a limit of 64 MiB, and an entry of 100 KB at each of these fractions of the ring."""
+    bench = type(store_bench)(search_limit=SearchLimit(64 << 20))
+    add_table(bench)
+    index_id = bench.copy.tables.by_id[100].indexes[0].index_id
+    value = encode_entry({"pk": {"N": "1"}, "padding": {"S": "x" * 99_982}}, "v", bytes(8))
+    for place in places:
+        key = int(2**128 * place).to_bytes(16) + b"k"
+        bench.partitions[bench.locate(key[:16])].rows[keyspace.item_key(index_id, key)] = value
+    return bench
+
+
+def test_samples_refuse_an_oversized_index_long_before_its_limit_is_read(store_bench: Any) -> None:
+    bench = sampled_bench(store_bench, [number / 1500 for number in range(1500)])
+    assert "exceeds Trizone's limit" in bench.call("SearchVectors", SEARCH).error[1]
+    assert sum(operation.range.HasField("search") for operation in bench.served) == 1
+    assert len(bench.served) < 40
+
+
+@pytest.mark.parametrize("segments", [1, 13, 34])
+def test_a_partial_copy_of_a_scan_is_searched_in_full(store_bench: Any, segments: int) -> None:
+    """The copy is as dense as an oversized index, but only at the start of each segment."""
+    places = [number / 2000 for number in range(2000) if number / 2000 * segments % 1 < 0.3]
+    bench = sampled_bench(store_bench, places)
+    response = bench.call("SearchVectors", SEARCH | {"TopK": 1, "ReturnConsumedCapacity": "TOTAL"}).answer
+    assert response["ConsumedCapacity"] == {"VectorSearchRequestBytes": len(places) * 100_002}
+    assert any(operation.range.count_only for operation in bench.served)
+
+
+@pytest.mark.parametrize("filled", [1.0, 0.95, 0.5])
+def test_samples_do_not_refuse_an_index_at_the_limit(filled: float) -> None:
+    limit, draw = 512 << 20, random.Random(1)
+    for _ in range(50):
+        samples = SizeSamples(limit, draw, counts_entries=False)
+        while not samples.is_done:
+            start, end = (min(filled, int.from_bytes(key) / 2**128) for key in samples.draw_range())
+            samples.add(1, int(limit * (end - start) / filled))
+        assert not samples.is_exceeded
 
 
 def test_a_range_that_was_too_large_is_refused_without_reading_for_a_while(store_bench: Any) -> None:
