@@ -275,12 +275,16 @@ bench-peers: $(TESTS)
 bench-testing: $(TESTS)
 	@$(CACHING) $(BIN)/python tests/bench/in_tests.py $(if $(BASE),--base $(BASE)) $(ARGS)
 
-# Run the benchmarks and write the results to docs/performance.md and README.md.
+# Measure the steady state in three separate runs, and write the results to docs/performance.md and README.md. Only the
+# first run includes the goals and the peers other than etcd.
+PAGE_RUN = $(BIN)/python tests/bench/compare.py --rounds 2 --seconds 2 --overwrites 60000 $(ARGS)
 .PHONY: bench-page
 bench-page: $(TESTS)
 	@mkdir -p load-reports
-	$(BIN)/python tests/bench/compare.py --apart --json load-reports/figures.json $(ARGS)
-	$(BIN)/python tests/bench/page.py load-reports/figures.json
+	$(PAGE_RUN) --json load-reports/figures.json
+	$(PAGE_RUN) --peers etcd --goals none --json load-reports/figures-2.json
+	$(PAGE_RUN) --peers etcd --goals none --json load-reports/figures-3.json
+	$(BIN)/python tests/bench/page.py load-reports/figures.json load-reports/figures-2.json load-reports/figures-3.json
 
 # How long the history checkers take.
 .PHONY: bench-checkers

@@ -34,6 +34,7 @@ from peers.clusters import Etcd, Trizone
 from peers.install import Cache, default_cache
 from peers.peer import Peer, empty_folder
 from peers.servers import Dynalite, DynamoDbLocal, Moto
+from steady_state import overwrite
 
 from local.base.errors import EXIT_FAILED, CommandError
 from local.base.signals import StopRequests
@@ -63,6 +64,9 @@ def parse(arguments: list[str] | None = None) -> argparse.Namespace:
     parser.add_argument("--items", type=int, default=10_000, help="how many keys there are (default 10000)")
     parser.add_argument("--many-items", type=int, default=1_000_000, help="for the goal `million` (default 1000000)")
     parser.add_argument(
+        "--overwrites", type=int, default=0, help="puts that Trizone and etcd get before they are measured (default 0)"
+    )
+    parser.add_argument(
         "--apart", action="store_true", help="run only the peer that is visited, started anew each time"
     )
     parser.add_argument("--generator", choices=("wrk", "own"), default="wrk", help="own costs much more CPU")
@@ -72,6 +76,8 @@ def parse(arguments: list[str] | None = None) -> argparse.Namespace:
     options = parser.parse_args(arguments)
     if min(options.rounds, options.seconds, options.connections, options.items, options.many_items) <= 0:
         parser.error("rounds, seconds, connections and items must be above zero")
+    if options.overwrites < 0:
+        parser.error("overwrites must not be negative")
     return options
 
 
@@ -161,7 +167,13 @@ class Comparison:
         # First: a peer that failed half-way has processes as well.
         running.callback(peer.stop)
         peer.start(empty_folder(self._folder, peer.name))
-        peer.load(self._options.items)
+        items, puts = self._options.items, self._options.overwrites
+        peer.load(items)
+        # The other peers would need many minutes for these puts.
+        if puts and peer.name in (OURS, "etcd"):
+            say(f"{peer.name}: overwriting the items with {puts:,} puts")
+            generator = peer.generator or self._generator
+            overwrite(peer.target(), generator, self._stops, puts=puts, items=items, dialect=peer.dialect)
 
     def _visit(self, peer: Peer, number: int) -> None:
         peer.verify()
@@ -202,6 +214,7 @@ class Comparison:
             connections=options.connections,
             items=options.items,
             many_items=options.many_items,
+            overwrites=options.overwrites,
             peaks=peaks[OURS],
             etcd_peaks=peaks["etcd"],
         )
@@ -241,6 +254,7 @@ def environment(options: argparse.Namespace, generator: Generator) -> dict[str, 
         "seconds": options.seconds,
         "connections": options.connections,
         "items": options.items,
+        "overwrites": options.overwrites,
         "value_bytes": VALUE_CHARACTERS,
     }
 

@@ -17,12 +17,13 @@ from pathlib import Path
 
 from bench_cluster import CONFIG, Target, own_cluster, pause
 from bench_generators import CpuMeter, Generator, Load, Measured, OwnGenerator, warm_up_s
-from bench_requests import ETCD_GRPC, OPERATIONS, QUERY_TABLE, TABLE, TRANSACTIONS
+from bench_requests import ETCD_GRPC, OPERATIONS, QUERY_TABLE, TABLE, TRANSACTIONS, VALUE_CHARACTERS
 from bench_tables import Tables
 from bench_up import THIS_PROGRAM, served
 from comparison import COMPARED
 from goals import Verdict, unmeasured, verdict
 from peers.peer import Peer, empty_folder
+from steady_state import overwrite
 
 from local.base.errors import CommandError
 from local.base.signals import StopRequests
@@ -48,6 +49,7 @@ class Plan:
     connections: int
     items: int
     many_items: int
+    overwrites: int
     peaks: Mapping[str, float]
     etcd_peaks: Mapping[str, float]
 
@@ -99,6 +101,7 @@ class GoalRuns:
             try:
                 usual = self._cluster(running)
                 self._fill(usual, self._plan.items, query="rates" in wanted)
+                self._overwrite(usual, self._generator)
             except CommandError as error:
                 return verdicts + [one for group in wanted for one in unmeasured(group, str(error))]
             for group in wanted:
@@ -129,6 +132,9 @@ class GoalRuns:
             with tables.made(QUERY_TABLE):
                 tables.fill_query(items)
 
+    def _overwrite(self, target: Target, generator: Generator, dialect: str = "dynamodb") -> None:
+        overwrite(target, generator, self._stops, puts=self._plan.overwrites, items=self._plan.items, dialect=dialect)
+
     def _run(
         self,
         target: Target,
@@ -139,6 +145,7 @@ class GoalRuns:
         items: int = 0,
         at_rate: float | None = None,
         dialect: str = "dynamodb",
+        value_bytes: int = 0,
     ) -> Measured:
         load = Load(
             target.host,
@@ -149,13 +156,25 @@ class GoalRuns:
             seconds,
             dialect=dialect,
             rate=at_rate,
+            value_bytes=value_bytes,
         )
         generator = self._generator if at_rate is None else OwnGenerator()
         return generator.run(load, CpuMeter(target.processes), self._stops)
 
-    def _at_rate(self, target: Target, operation: str, rate: float, items: int, dialect: str = "dynamodb") -> Measured:
+    def _at_rate(
+        self,
+        target: Target,
+        operation: str,
+        rate: float,
+        items: int,
+        dialect: str = "dynamodb",
+        *,
+        value_bytes: int = 0,
+    ) -> Measured:
         """Warm, then measured, so many requests a second."""
-        run = partial(self._run, connections=RATE_CONNECTIONS, items=items, at_rate=rate, dialect=dialect)
+        run = partial(
+            self._run, connections=RATE_CONNECTIONS, items=items, at_rate=rate, dialect=dialect, value_bytes=value_bytes
+        )
         run(target, operation, warm_up_s(self._plan.seconds))
         return run(target, operation, self._plan.seconds)
 
@@ -215,6 +234,7 @@ class GoalRuns:
         try:
             etcd.start(empty_folder(self._plan.folder, etcd.name))
             etcd.load(self._plan.items)
+            self._overwrite(etcd.target(), etcd.generator or self._generator, etcd.dialect)
             return [self._tail_of(operation, usual, etcd.target()) for operation in COMPARED]
         finally:
             etcd.stop()
@@ -288,7 +308,8 @@ class GoalRuns:
         runs: dict[str, list[Measured]] = {name: [] for name in targets}
         for _ in range(self._plan.rounds):
             for name, (target, items) in targets.items():
-                runs[name].append(self._at_rate(target, operation, half, items))
+                # With `value_bytes`, requests are built as they are sent. Building a million first takes many seconds.
+                runs[name].append(self._at_rate(target, operation, half, items, value_bytes=VALUE_CHARACTERS))
         few, many = runs["few"], runs["many"]
         before_ms, after_ms = median(few, _p50), median(many, _p50)
         detail = (

@@ -1,15 +1,16 @@
 """Writes the figures of docs/performance.md, and those that README.md repeats, from what `make bench-peers` measured.
 
-Run by people: `make bench-page`. Invariant: both pages say what one file says, so they never contradict each other; a
-test compares them.
+Run by people: `make bench-page`, with one JSON report for each run. The first report supplies the method and the goals.
+Invariant: the README's figures are taken from the page, so the two never contradict each other; a test compares them.
 """
 
 from __future__ import annotations
 
 import json
 import re
+import statistics
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -23,35 +24,54 @@ BETWEEN = re.compile(rf"(?<={re.escape(BEGIN)}\n).*?(?={re.escape(END)})", re.DO
 # How the rows of README.md begin that repeat figures.
 RATES = "| PutItem, strong GetItem and eventual GetItem at 64 connections |"
 AGAINST = "| Throughput relative to a three-node etcd cluster |"
-LARGE = "| The same ratio with two million items of 1 KB |"
+LARGE = "| The same ratio with two million items of 1 KB, in one run |"
 UNKNOWN = "–"
+
+Report = Mapping[str, Any]
 
 
 def _row(*cells: str) -> str:
     return f"| {' | '.join(cells)} |"
 
 
-def _rates(report: Mapping[str, Any]) -> list[str]:
+def _median_rates(reports: Sequence[Report]) -> dict[tuple[str, str], float]:
+    """By operation and peer, the median over the runs that measured it."""
+    rates: dict[tuple[str, str], list[float]] = {}
+    for report in reports:
+        for line in report["medians"]:
+            rates.setdefault((line["operation"], line["peer"]), []).append(line["operations_per_s"])
+    return {key: statistics.median(of_runs) for key, of_runs in rates.items()}
+
+
+def _ratio_range(reports: Sequence[Report], operation: str) -> str:
+    """The lowest and the highest ratio to etcd. A range over only some of the runs would look too narrow."""
+    ratios = [report["ratios"].get("etcd", {}).get(operation) for report in reports]
+    if None in ratios:
+        return UNKNOWN
+    lowest, highest = f"{min(ratios):.2f}", f"{max(ratios):.2f}"
+    return lowest if lowest == highest else f"{lowest}–{highest}"
+
+
+def _rates(reports: Sequence[Report]) -> list[str]:
     """Operations a second, and how many times etcd's."""
+    peers, rates = reports[0]["peers"], _median_rates(reports)
     # Also a peer that failed in a late visit: what it did before is measured.
-    names = [name for name in report["peers"] if any(one["peer"] == name for one in report["medians"])]
-    rates = {(one["operation"], one["peer"]): one["operations_per_s"] for one in report["medians"]}
+    names = [name for name in peers if any(peer == name for _, peer in rates)]
     # "etcd, three nodes", "dynalite on disk": how they run is said elsewhere.
-    titles = [re.split(r",| on | server", report["peers"][name]["title"])[0] for name in names]
+    titles = [re.split(r",| on | server", peers[name]["title"])[0] for name in names]
     if "etcd" in names:
         # The ratios are relative to it, and its version is not pinned.
-        titles[names.index("etcd")] += f" {report['peers']['etcd']['version']}"
+        titles[names.index("etcd")] += f" {peers['etcd']['version']}"
     text = [_row("Operations/s", *titles, "Ratio to etcd"), "|---" * (len(names) + 2) + "|"]
     for operation in WITH_TRANSACTIONS:
         if (operation, OURS) not in rates:
             continue
         figures = [f"{rates[operation, name]:,.0f}" if (operation, name) in rates else UNKNOWN for name in names]
-        times = report["ratios"].get("etcd", {}).get(operation)
-        text.append(_row(OPERATIONS[operation].title, *figures, f"{times:.1f}" if times else UNKNOWN))
+        text.append(_row(OPERATIONS[operation].title, *figures, _ratio_range(reports, operation)))
     return text
 
 
-def _other_figures(report: Mapping[str, Any]) -> list[str]:
+def _other_figures(report: Report) -> list[str]:
     """What was measured for the goals, without targets or verdicts. The table of rates has the ratios to etcd."""
     text = ["| Measurement | Result |", "|---|---|"]
     for goal in report["goals"]:
@@ -61,18 +81,31 @@ def _other_figures(report: Mapping[str, Any]) -> list[str]:
     return text
 
 
-def tables(report: Mapping[str, Any]) -> str:
-    """What stands between the marks of docs/performance.md."""
-    about = report["environment"]
-    method = (
+def _method(reports: Sequence[Report]) -> list[str]:
+    about = reports[0]["environment"]
+    text = [
         f"Machine: {about['cores']} cores of {about['processor']}, {about['file_system']},"
-        f" Python {about['python']}, {about['form']}.\n"
+        f" Python {about['python']}, {about['form']}.",
         f"Workload: {about['connections']} connections, {about['items']:,} items of {about['value_bytes']} bytes."
-        f" Each figure is the median of {about['rounds']} rounds of {about['seconds']:g} s."
-    )
-    rounds = {one["peer"]: one["rounds"] for one in report["medians"] if one["rounds"] < about["rounds"]}
-    cut_short = [f"{peer} failed after {count} of them." for peer, count in rounds.items()]
-    return "\n".join([method, *cut_short, "", *_rates(report), "", *_other_figures(report), "", ""])
+        f" A run takes the median of {about['rounds']} rounds of {about['seconds']:g} s.",
+    ]
+    if puts := about.get("overwrites"):
+        text.append(f"To reach a steady state, Trizone and etcd each get {puts:,} overwriting puts first.")
+    if len(reports) > 1:
+        text += [
+            f"Their rates are medians of {len(reports)} separate runs on new clusters, and each ratio to etcd in the"
+            " first table is the range over these runs.",
+            "All other figures are from the first run.",
+        ]
+    for number, report in enumerate(reports, 1):
+        rounds = {line["peer"]: line["rounds"] for line in report["medians"] if line["rounds"] < about["rounds"]}
+        text += [f"In run {number}, {peer} failed after round {count}." for peer, count in rounds.items()]
+    return text
+
+
+def tables(reports: Sequence[Report]) -> str:
+    """What stands between the marks of docs/performance.md."""
+    return "\n".join([*_method(reports), "", *_rates(reports), "", *_other_figures(reports[0]), "", ""])
 
 
 def _columns(page: str, first_title: str) -> dict[str, list[str]]:
@@ -100,9 +133,9 @@ def repeated(page: str) -> list[str]:
     ]
 
 
-def write(report: Mapping[str, Any]) -> None:
+def write(reports: Sequence[Report]) -> None:
     """Both pages."""
-    page = BETWEEN.sub(lambda _: tables(report), PAGE.read_text(encoding="utf-8"))
+    page = BETWEEN.sub(lambda _: tables(reports), PAGE.read_text(encoding="utf-8"))
     PAGE.write_text(page, encoding="utf-8")
     readme = README.read_text(encoding="utf-8")
     for row in repeated(page):
@@ -112,4 +145,4 @@ def write(report: Mapping[str, Any]) -> None:
 
 
 if __name__ == "__main__":
-    write(json.loads(Path(sys.argv[1]).read_text(encoding="utf-8")))
+    write([json.loads(Path(path).read_text(encoding="utf-8")) for path in sys.argv[1:]])

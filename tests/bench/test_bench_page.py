@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from typing import Any
 
 import pytest
 from bench_requests import OPERATIONS
@@ -19,9 +20,11 @@ def test_the_readme_repeats_the_rates_of_the_page() -> None:
 
 
 def test_the_readme_shows_every_ratio_to_etcd() -> None:
-    ratios = re.findall(r"^(?:\|[^|\n]+){6,7}\| ([\d.]+) \|$", PAGE.read_text(encoding="utf-8"), re.MULTILINE)
-    shown = re.findall(r" (\d\.\d+)[, ]", README.read_text(encoding="utf-8"))
-    assert min(map(float, ratios)) < 1
+    ratios = re.findall(
+        r"^(?:\|[^|\n]+){6,7}\| ([\d.]+(?:–[\d.]+)?) \|$", PAGE.read_text(encoding="utf-8"), re.MULTILINE
+    )
+    shown = re.findall(r" (\d\.\d+(?:–\d\.\d+)?)[, ]", README.read_text(encoding="utf-8"))
+    assert min(float(ratio.partition("–")[0]) for ratio in ratios) < 1
     assert [ratio for ratio in ratios if ratio not in shown] == []
 
 
@@ -29,8 +32,9 @@ def test_the_page_has_figures_and_no_verdicts() -> None:
     assert re.findall(r"(?i)\bgoals?\b|verdict|\| reached|missed|BASE=", PAGE.read_text(encoding="utf-8")) == []
 
 
-def test_a_report_becomes_the_tables_that_the_readme_repeats() -> None:
-    report = {
+def report_of_run(*, our_rate: float, etcd_rounds: int = 3, without_ratio: str = "") -> dict[str, Any]:
+    etcd_rate = 2000.0
+    return {
         "environment": {
             "cores": 2,
             "processor": "Some CPU at 3 GHz",
@@ -42,6 +46,7 @@ def test_a_report_becomes_the_tables_that_the_readme_repeats() -> None:
             "value_bytes": 100,
             "rounds": 3,
             "seconds": 5.0,
+            "overwrites": 100_000,
         },
         "peers": {
             "trizone": {"title": "Trizone, three nodes", "missing": ""},
@@ -50,21 +55,25 @@ def test_a_report_becomes_the_tables_that_the_readme_repeats() -> None:
         },
         "medians": [
             {"operation": operation, "peer": peer, "operations_per_s": rate, "rounds": rounds}
-            for peer, rate, rounds in (("trizone", 4000.4, 3), ("etcd", 2000.0, 2))
+            for peer, rate, rounds in (("trizone", our_rate, 3), ("etcd", etcd_rate, etcd_rounds))
             for operation in COMPARED
         ],
-        "ratios": {"etcd": dict.fromkeys(COMPARED, 2.0002) | {"eventual": None}},
+        "ratios": {"etcd": {name: None if name == without_ratio else our_rate / etcd_rate for name in COMPARED}},
         "goals": [
             verdict(name, figure).to_json()
             for name, figure in {"etcd-put": 2.0, "update": 0.6891, "batch": 41_687.2, "start": None}.items()
         ],
     }
-    text = tables(report)
-    assert f"| {OPERATIONS['put'].title} | 4,000 | 2,000 | 2.0 |" in text
+
+
+def test_a_report_becomes_the_tables_that_the_readme_repeats() -> None:
+    text = tables([report_of_run(our_rate=4000.4, etcd_rounds=2, without_ratio="eventual")])
+    assert f"| {OPERATIONS['put'].title} | 4,000 | 2,000 | 2.00 |" in text
     assert "| Trizone | etcd 3.5.16 | Ratio to etcd |" in text
     assert "moto" not in text
     assert "2 cores of Some CPU at 3 GHz" in text
-    assert "3 rounds of 5 s.\netcd failed after 2 of them.\n\n" in text
+    assert "3 rounds of 5 s." in text
+    assert "In run 1, etcd failed after round 2.\n\n" in text
     assert text.strip().splitlines()[-3:] == [
         "|---|---|",
         "| Conditional UpdateItem relative to PutItem | 0.689 |",
@@ -73,6 +82,26 @@ def test_a_report_becomes_the_tables_that_the_readme_repeats() -> None:
     page = BETWEEN.sub(lambda _: text, PAGE.read_text(encoding="utf-8"))
     assert [row.split(" | ")[1].partition(" (")[0] for row in repeated(page)[:2]] == [
         "4,000, 4,000 and 4,000 per second",
-        "PutItem 2.0, strong GetItem 2.0",
+        "PutItem 2.00, strong GetItem 2.00",
     ]
     assert repeated(page)[1].endswith("(etcd 3.5.16 = 1) |")
+
+
+def test_several_runs_give_the_median_rate_and_the_range_of_ratios() -> None:
+    text = tables([report_of_run(our_rate=rate) for rate in (2800, 3600, 2700)])
+    assert "| PutItem | 2,800 | 2,000 | 1.35–1.80 |" in text
+    assert "100,000 overwriting puts" in text
+    assert "3 separate runs" in text
+    page = BETWEEN.sub(lambda _: text, PAGE.read_text(encoding="utf-8"))
+    assert "| PutItem 1.35–1.80, strong GetItem 1.35–1.80, eventual GetItem 1.35–1.80 (" in repeated(page)[1]
+
+
+def test_ratio_is_unknown_when_one_run_lacks_it() -> None:
+    text = tables([report_of_run(our_rate=3000), report_of_run(our_rate=4000, without_ratio="put")])
+    assert "| PutItem | 3,500 | 2,000 | – |" in text
+
+
+def test_peer_of_only_the_first_run_keeps_its_column() -> None:
+    first = report_of_run(our_rate=3000)
+    first["medians"].append({"operation": "put", "peer": "moto", "operations_per_s": 200.0, "rounds": 3})
+    assert "| PutItem | 3,500 | 2,000 | 200 | 1.50–2.00 |" in tables([first, report_of_run(our_rate=4000)])

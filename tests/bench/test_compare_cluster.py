@@ -71,7 +71,9 @@ def test_peers_that_cannot_be_installed_have_a_line_and_the_goals_are_visited(tm
     reason="no etcd or h2load on this machine, and tests install nothing",
 )
 def test_etcd_is_visited_beside_trizone_and_stopped(tmp_path: Path) -> None:
-    said, found = compared(tmp_path, "--peers", "etcd", "--goals", "etcd,tail", "--apart")
+    said, found = compared(tmp_path, "--peers", "etcd", "--goals", "etcd,tail", "--apart", "--overwrites", "100")
+    assert said.count("overwriting the items with 100 puts") == 2
+    assert found["environment"]["overwrites"] == 100
     visits = {(visit["peer"], visit["operation"]): visit for visit in found["visits"]}
     assert len(visits) == 2 * len(WITH_TRANSACTIONS)
     assert all(visit["errors"] == 0 and visit["operations"] > 0 for visit in visits.values())

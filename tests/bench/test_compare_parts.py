@@ -7,7 +7,8 @@ import re
 from pathlib import Path
 
 import pytest
-from bench_generators import Load, Measured, read_wrk
+from bench_cluster import Target
+from bench_generators import CpuMeter, Load, Measured, read_wrk
 from bench_requests import OPERATIONS
 from compare import OTHERS, parse
 from comparison import Visit, find, line, lines, ratio, ratios, summary, table
@@ -16,6 +17,7 @@ from goals import GOALS, GROUPS, against_etcd, report, unmeasured, verdict
 from peers.grpc_load import read_h2load
 from peers.install import MOTO_REQUIREMENTS, PACKAGE, PACKAGE_LOCK, Cache
 from peers.peer import Peer
+from steady_state import overwrite
 
 from local.base.errors import CommandError
 from local.base.signals import StopRequests
@@ -170,7 +172,14 @@ def test_every_goal_is_in_the_report_once() -> None:
 
 @pytest.mark.parametrize(
     "arguments",
-    [["--peers", "redis"], ["--goals", "fast"], ["--rounds", "0"], ["--seconds", "0"], ["--connections", "x"]],
+    [
+        ["--peers", "redis"],
+        ["--goals", "fast"],
+        ["--rounds", "0"],
+        ["--seconds", "0"],
+        ["--connections", "x"],
+        ["--overwrites", "-1"],
+    ],
     ids=" ".join,
 )
 def test_wrong_arguments_of_a_comparison_are_refused(arguments: list[str]) -> None:
@@ -237,6 +246,35 @@ def test_a_peer_that_does_not_hold_what_it_acknowledged_is_found() -> None:
         Memory(stops, behind=2).verify()
         with pytest.raises(CommandError, match=r"acknowledged .* a strong read gave None"):
             Memory(stops, forgets=True).verify()
+
+
+class ScriptedGenerator:
+    """Acknowledges the same number of operations in each run."""
+
+    name = "scripted"
+
+    def __init__(self, *, operations: int, errors: int = 0) -> None:
+        self.measured = Measured("put", 64, operations, 1.0, 1.0, 1.0, 1.0, errors, "refused" if errors else "", {})
+        self.operations_sent: list[str] = []
+
+    def run(self, load: Load, meter: CpuMeter, stops: StopRequests) -> Measured:
+        self.operations_sent.append(load.operation.name)
+        return self.measured
+
+
+@pytest.mark.parametrize(("puts", "runs"), [(0, 0), (400, 1), (1000, 3)])
+def test_overwriting_continues_until_enough_puts_are_acknowledged(puts: int, runs: int) -> None:
+    generator = ScriptedGenerator(operations=400)
+    with StopRequests() as stops:
+        overwrite(Target("unused", 0, {}, {}), generator, stops, puts=puts, items=10)
+    assert generator.operations_sent == ["put"] * runs
+
+
+@pytest.mark.parametrize(("operations", "errors", "reason"), [(0, 0, "no response"), (400, 1, "refused")])
+def test_overwriting_fails_when_puts_fail_or_stall(operations: int, errors: int, reason: str) -> None:
+    generator = ScriptedGenerator(operations=operations, errors=errors)
+    with StopRequests() as stops, pytest.raises(CommandError, match=f"0 of 1,000 puts: {reason}"):
+        overwrite(Target("unused", 0, {}, {}), generator, stops, puts=1000, items=10)
 
 
 def test_a_line_that_was_not_measured_is_not_found() -> None:

@@ -6,6 +6,7 @@ Invariant: a search is timed only after its results have been checked against Nu
 from __future__ import annotations
 
 import argparse
+import json
 import statistics
 import sys
 import tempfile
@@ -28,7 +29,7 @@ from local.base.signals import StopRequests
 from testbed.harness.http import HttpConnection
 
 TABLE, INDEX, OTHER_TABLE = "bench_vectors", "near", "bench_other"
-BATCH_ITEMS, LOADERS, TOP_K = 25, 4, 10
+BATCH_ITEMS, LOADERS, TOP_K, PARSE_ROUNDS = 25, 4, 10, 40
 WINDOW_S, WAIT_S_MAX = 1.0, 60.0
 KEY = {"pk": {"S": "a"}}
 
@@ -43,9 +44,17 @@ def median_s(work: Callable[[], object], rounds: int) -> float:
     return statistics.median(timeit.repeat(work, number=1, repeat=rounds))
 
 
-def best_rows(matrix: np.ndarray, query: np.ndarray) -> list[int]:
-    lengths = np.sqrt(np.einsum("ij,ij->i", matrix, matrix) * (query @ query))
-    return np.argsort(1 - matrix @ query / lengths)[:TOP_K].tolist()
+def best_rows(matrix: np.ndarray, lengths: np.ndarray, query: np.ndarray) -> list[int]:
+    """Search as an application would that keeps the matrix and the lengths of its rows in memory."""
+    distances = -(matrix @ query) / lengths
+    best = np.argpartition(distances, min(TOP_K, len(distances) - 1))[:TOP_K]
+    return best[np.argsort(distances[best])].tolist()
+
+
+def parse(body: bytes) -> list[list[float]]:
+    """The least work that any server must do with a batch."""
+    writes = json.loads(body)["RequestItems"][TABLE]
+    return [[float(element["N"]) for element in write["PutRequest"]["Item"]["v"]["L"]] for write in writes]
 
 
 class Bench:
@@ -73,22 +82,28 @@ class Bench:
             raise CommandError(f"{operation} failed: {': '.join(response.error)}")
         return response.json
 
-    def _write(self, rows: range) -> None:
+    def _batch(self, rows: range) -> dict[str, Any]:
         items = [{"pk": {"S": str(row)}, "v": {"L": numbers(self._matrix[row])}} for row in rows]
-        left, deadline_s = {TABLE: [{"PutRequest": {"Item": item}} for item in items]}, now_s() + WAIT_S_MAX
+        return {TABLE: [{"PutRequest": {"Item": item}} for item in items]}
+
+    def _write(self, rows: range) -> None:
+        left, deadline_s = self._batch(rows), now_s() + WAIT_S_MAX
         while left := self._call("BatchWriteItem", RequestItems=left)["UnprocessedItems"]:
             if now_s() > deadline_s:
                 raise CommandError(f"a batch was not written within {WAIT_S_MAX:g} s")
 
-    def load(self, rows: range) -> float:
-        """Write these rows of the matrix, and return how many were written per second."""
+    def load(self, rows: range) -> str:
+        """Write these rows of the matrix, and compare the time with that of parsing the requests."""
         began_s, threads = now_s(), ThreadPoolExecutor(LOADERS)
         try:
             for _ in threads.map(self._write, [rows[at : at + BATCH_ITEMS] for at in range(0, len(rows), BATCH_ITEMS)]):
                 pause(self._stops, 0)
         finally:
             threads.shutdown(cancel_futures=True)
-        return len(rows) / (now_s() - began_s)
+        rate, first = len(rows) / (now_s() - began_s), rows[:BATCH_ITEMS]
+        body = orjson.dumps({"RequestItems": self._batch(first)})
+        parsed_rate = len(first) / median_s(lambda: parse(body), PARSE_ROUNDS)
+        return f"loaded {rate:,.0f} per second, parsed {parsed_rate:,.0f} per second, ratio {parsed_rate / rate:.1f}"
 
     def search(self, row: int = 0) -> list[int]:
         vector = numbers(self._matrix[row])
@@ -96,15 +111,18 @@ class Bench:
         return [int(result["Item"]["pk"]["S"]) for result in response["SearchResults"]]
 
     def compare_with_numpy(self, size: int, rounds: int) -> str:
-        doubles, deadline_s = self._matrix[:size].astype(np.float64), now_s() + WAIT_S_MAX
-        while self.search(size - 1) != best_rows(doubles, doubles[-1]):
+        floats, deadline_s = self._matrix[:size], now_s() + WAIT_S_MAX
+        lengths = np.sqrt(np.einsum("ij,ij->i", floats, floats, dtype=np.float64))
+        expected = best_rows(floats, lengths, floats[-1].astype(np.float64))
+        while self.search(size - 1) != expected:
             if now_s() > deadline_s:
                 raise CommandError("the results differ from NumPy's")
             pause(self._stops, 0.1)
-        numpy_s, search_s = median_s(lambda: best_rows(doubles, doubles[0]), rounds), median_s(self.search, rounds)
+        search_s = median_s(self.search, rounds)
+        numpy_s = median_s(lambda: best_rows(floats, lengths, floats[0]), rounds)
         return (
-            f"search {search_s * 1000:,.0f} ms ({search_s / size * 1e6:.1f} µs per vector), "
-            f"NumPy {numpy_s * 1000:,.0f} ms, ratio {search_s / numpy_s:.1f}"
+            f"repeated search {search_s * 1000:,.1f} ms ({search_s / size * 1e6:.1f} µs per vector), "
+            f"NumPy {numpy_s * 1000:,.2f} ms, ratio {search_s / numpy_s:.1f}"
         )
 
     def _read_latencies_ms(self) -> list[float]:
@@ -132,7 +150,7 @@ class Bench:
 
 def main(arguments: list[str]) -> int:
     parser = argparse.ArgumentParser(prog="make bench-vectors", description=__doc__.splitlines()[0])
-    parser.add_argument("--sizes", type=int, nargs="+", default=[20_000, 50_000, 100_000], help="numbers of vectors")
+    parser.add_argument("--sizes", type=int, nargs="+", default=[3000, 50_000], help="numbers of vectors")
     parser.add_argument("--dimensions", type=int, default=1024)
     parser.add_argument("--rounds", type=int, default=7, help="repetitions of each measurement")
     parser.add_argument("--encrypted", action="store_true", help="encrypt the tables")
@@ -148,12 +166,13 @@ def main(arguments: list[str]) -> int:
             say_about(machine(OwnGenerator()) | dict(target.environment))
             bench = Bench(target, stops, matrix)
             for loaded, size in zip([0, *sizes], sizes, strict=False):
-                say(f"{size:,} vectors: loaded {bench.load(range(loaded, size)):,.0f} per second")
+                say(f"{size:,} vectors: {bench.load(range(loaded, size))}")
                 began_s = now_s()
                 try:
                     bench.search()
                 except CommandError as error:
                     raise CommandError(f"after {now_s() - began_s:.1f} s, {error}") from error
+                say(f"  first search {(now_s() - began_s) * 1000:,.0f} ms")
                 say(f"  {bench.compare_with_numpy(size, options.rounds)}")
                 say(f"  {bench.compare_reads(options.rounds)}")
         return 0

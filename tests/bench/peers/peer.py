@@ -119,6 +119,8 @@ class Peer(ABC):
 class DynamoDbPeer(Peer):
     """A peer that speaks DynamoDB."""
 
+    loads_in_batches: ClassVar[bool] = False
+
     @property
     def _client(self) -> Client:
         return Client(self.target(), self.stops)
@@ -127,7 +129,7 @@ class DynamoDbPeer(Peer):
         """Make the table and fill it."""
         self._client.create_table(TABLE)
         Tables(self.target(), self.stops, lambda text: self.say(f"{self.name}: {text}")).fill(
-            count, slowest_per_s=SLOWEST_PER_S
+            count, batches=self.loads_in_batches, slowest_per_s=SLOWEST_PER_S
         )
 
     def put_one(self, key: str, value: str) -> None:
@@ -253,6 +255,9 @@ class Processes:
 
 class Server(DynamoDbPeer):
     """A DynamoDB of one process."""
+
+    # Single puts would take more than a minute.
+    loads_in_batches = True
 
     def __init__(self, stops: StopRequests, say: Echo) -> None:
         super().__init__(stops, say)
