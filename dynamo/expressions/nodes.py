@@ -135,6 +135,10 @@ class DeleteAction:
 UpdateAction = SetAction | RemoveAction | AddAction | DeleteAction
 
 
+# The comparator that means the same once the operands are swapped. `<>` is left out, because it selects no range.
+MIRRORED = {"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
+
+
 def paths_of(node: SimpleCondition) -> list[Path]:
     """Return the document paths in a simple condition, in source order."""
     # Reversed, because the list is used as a stack.

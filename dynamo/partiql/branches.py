@@ -14,7 +14,20 @@ from math import prod
 from typing import Final
 
 from dynamo.errors import validation
-from dynamo.expressions.nodes import And, Between, Call, Comparison, ConditionNode, In, Not, Operand, Or, Path, Value
+from dynamo.expressions.nodes import (
+    MIRRORED,
+    And,
+    Between,
+    Call,
+    Comparison,
+    ConditionNode,
+    In,
+    Not,
+    Operand,
+    Or,
+    Path,
+    Value,
+)
 from dynamo.keys import KeyAttribute
 from dynamo.numbers import sort_bytes
 from dynamo.partiql.error_texts import OVERLAPPING, TOO_MANY_READS
@@ -22,8 +35,6 @@ from dynamo.values import AttributeValue, Item
 
 # The maximum number of reads that one statement can expand to (observed on DynamoDB).
 READS_MAX: Final = 50
-
-_MIRRORED: Final = {"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,11 +130,11 @@ class BranchFinder:
         if equal:
             return tuple([SortRange("=", (value,)) for value in equal])
         match node:
-            case Comparison(operator, left, right) if operator in _MIRRORED:
+            case Comparison(operator, left, right) if operator in MIRRORED:
                 if _is_attribute(left, name) and isinstance(right, Value):
                     return (SortRange(operator, (right,)),)
                 if _is_attribute(right, name) and isinstance(left, Value):
-                    return (SortRange(_MIRRORED[operator], (left,)),)
+                    return (SortRange(MIRRORED[operator], (left,)),)
             case Between(subject, Value() as low, Value() as high) if _is_attribute(subject, name):
                 return (SortRange("BETWEEN", (low, high)),)
             case Call("begins_with", (subject, Value() as prefix)) if _is_attribute(subject, name):

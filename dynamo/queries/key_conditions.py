@@ -16,6 +16,7 @@ from dynamo.errors import DynamoError, invalid_parameter, validation
 from dynamo.expressions import CACHED_EXPRESSIONS_MAX, Bindings, parse_condition
 from dynamo.expressions.compiled import Condition
 from dynamo.expressions.nodes import (
+    MIRRORED,
     And,
     Between,
     Call,
@@ -41,8 +42,6 @@ SortOperator = Literal["=", "<", "<=", ">", ">=", "BETWEEN", "begins_with"]
 
 _RANGES: Final = frozenset({"<", "<=", ">", ">=", "BETWEEN", "begins_with"})
 _INDEXABLE: Final = _RANGES | {"="}
-# `:v < a` is equivalent to `a > :v`.
-_MIRRORED: Final = {"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
 
 # DynamoDB's original limit on key conditions. An index with more key attributes allows one condition for each.
 _CONDITIONS_MAX: Final = 2
@@ -276,8 +275,8 @@ def _clause(node: SimpleCondition) -> _Clause:
             raise _KeyConditionError(f"{_INVALID}KeyConditionExpressions cannot contain nested operations")
     if path is None:
         raise _condition_error("No key attribute specified")
-    mirrored = operator in _MIRRORED and operands[0] is not path
-    return _Clause(str(path.elements[0]), _MIRRORED[operator] if mirrored else operator, tuple(placeholders))
+    mirrored = operator in MIRRORED and operands[0] is not path
+    return _Clause(str(path.elements[0]), MIRRORED[operator] if mirrored else operator, tuple(placeholders))
 
 
 def _operator(node: SimpleCondition) -> str:

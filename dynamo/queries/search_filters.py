@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from dynamo.expressions import Bindings, parse_condition
 from dynamo.expressions.nodes import (
+    MIRRORED,
     And,
     Between,
     Call,
@@ -32,7 +33,6 @@ SEARCH_CONDITION: Final = "SearchConditionExpression"
 EntryTest = Callable[[Item], bool]
 
 _COMPARATORS: Final[Mapping[str, Callable[[Any, Any], Any]]] = {"=": eq, "<": lt, "<=": le, ">": gt, ">=": ge}
-_MIRRORED: Final = {"<": ">", "<=": ">=", ">": "<", ">=": "<="}
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +77,7 @@ def _compile(node: ConditionNode, bindings: Bindings) -> EntryTest:
         return lambda item: not negated(item)
     term = term_of(node, bindings)
     is_reversed = isinstance(operands_of(node)[0], Value)
-    operator = _MIRRORED.get(term.operator, term.operator) if is_reversed else term.operator
+    operator = MIRRORED.get(term.operator, term.operator) if is_reversed else term.operator
     return _compile_term(term.attribute, operator, [_comparable(value) for value in term.values])
 
 
