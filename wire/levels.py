@@ -14,7 +14,7 @@ from types import MappingProxyType
 from wire import catalog_pb2
 
 # The highest level that this program supports. A program that reports no level is at level 0.
-LEVEL = 12
+LEVEL = 13
 
 # Each constant below is the first level that allows what its comment describes.
 # Transactions: their operations (TRANSACT to READ_COLOCATED), log entries and stored records.
@@ -94,6 +94,10 @@ JOINT_MOVES_LEVEL = 12
 # Routers send the whole condition of a vector search. An older node would ignore it and return any entry.
 SEARCH_FILTERS_LEVEL = 12
 
+# Replicas check each other's logs: a term's first entry is unique, appends and votes identify entries by checksum, and
+# a leader can send DIVERGED. A node records its machine's boot id at any level, because older programs ignore it.
+LOG_CHECKS_LEVEL = 13
+
 # The level that each CatalogCommand requires. An older catalog replica would ignore an unknown command and diverge.
 # `set_level` requires none, because it is proposed only when every process supports the new level.
 COMMAND_LEVELS: Mapping[str, int] = MappingProxyType(
@@ -111,7 +115,7 @@ SHARED_APPENDS_LEVEL = 2
 
 # The storage format of each level (node.storage.identity). A program refuses a data folder whose format it cannot read.
 STORAGE_FORMATS: Mapping[int, int] = MappingProxyType(
-    {0: 5, 1: 6, 2: 7, 3: 8, 4: 9, 5: 10, 6: 11, 7: 12, 8: 13, 9: 14, 10: 15, 11: 16, 12: 17}
+    {0: 5, 1: 6, 2: 7, 3: 8, 4: 9, 5: 10, 6: 11, 7: 12, 8: 13, 9: 14, 10: 15, 11: 16, 12: 17, 13: 18}
 )
 
 
