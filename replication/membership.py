@@ -113,6 +113,12 @@ class Membership:
             learners.discard(node_id)
         return Membership(tuple(sorted(voters)), tuple(sorted(learners)), pair=pair)
 
+    def may_follow(self, old: Membership) -> bool:
+        """Whether any two quorums of `old` and this membership overlap. A new replica's `old` has no voters."""
+        changed = set(self.voters) ^ set(old.voters)
+        is_one_step = len(changed) <= 1 and set(self.pair) <= set(self.voters)
+        return not old.voters or (is_one_step and (not old.pair or changed <= set(old.pair)))
+
     def at(self, index: int) -> Membership:
         return replace(self, index=index)
 

@@ -26,6 +26,17 @@ class LogEntry(NamedTuple):
     term: int
 
 
+class CommittedEntry(NamedTuple):
+    """An entry that the sender has committed, and that the receiver's log must therefore contain."""
+
+    index: int  # type: ignore[assignment]  # hides the method tuple.index
+    term: int
+    # 0 if the entry has been truncated.
+    checksum: int
+    # The hybrid time of the sender's state.
+    applied_time: int
+
+
 class Kind(enum.IntEnum):
     """The kinds of messages. Their numbers are part of the wire format.
 
@@ -88,6 +99,8 @@ class Kind(enum.IntEnum):
     CHILD_QUERY = 45
     CHILD_FOUND = 46
     CHILD_MISSING = 47
+    # The leader and a quorum contradict the follower's `committed` entry, so the follower must be rebuilt.
+    DIVERGED = 48
 
 
 # The messages that are accepted only from members.
@@ -166,6 +179,9 @@ class Message:
         check_round: int = 0,
         parent: int = 0,
         is_optional: bool = False,
+        log_checksum: int = 0,
+        committed: CommittedEntry | None = None,
+        missing_since_ms: int = 0,
     ) -> None:
         self.kind = kind
         self.term = term
@@ -207,6 +223,11 @@ class Message:
         self.parent = parent
         # The leader could also stay in office, so a target with a slow disk does not respond.
         self.is_optional = is_optional
+        # The checksum of the entry at `index`, or 0 if it is not to be checked.
+        self.log_checksum = log_checksum
+        self.committed = committed
+        # The time from which the writes in a diverged replica's log may be missing from the group's.
+        self.missing_since_ms = missing_since_ms
 
     def __repr__(self) -> str:
         names = [fields[self.kind] for fields in (SEQUENCE_FIELDS, FLAG_FIELDS) if self.kind in fields]
@@ -254,6 +275,11 @@ def encode_into(frame: replication_pb2.PeerFrame, group: int, message: PeerMessa
             size += sum(map(len, message.payloads))
     if message.membership is not None:
         target.membership.CopyFrom(to_wire(message.membership))
+    if message.log_checksum:
+        target.log_checksum = message.log_checksum
+    if message.committed is not None:
+        entry, target.missing_since_ms = target.committed, message.missing_since_ms
+        entry.index, entry.term, entry.checksum, entry.applied_time = message.committed
     return size
 
 
@@ -295,6 +321,11 @@ def decode(source: replication_pb2.RaftMessage) -> PeerMessage:
         setattr(message, SEQUENCE_FIELDS[kind], source.sequence)
     if kind is Kind.VOTE_GRANTED:
         message.nonce, message.index = source.index, 0
+    if kind is Kind.APPEND:
+        message.log_checksum = source.log_checksum
+    elif kind not in _WITH_CHUNK and source.HasField("committed"):
+        entry, message.missing_since_ms = source.committed, source.missing_since_ms
+        message.committed = CommittedEntry(entry.index, entry.term, entry.checksum, entry.applied_time)
     payloads = source.payloads[:]
     if payloads and kind is Kind.APPENDS:
         message.payloads = payloads

@@ -144,6 +144,15 @@ class StateMachine(Protocol):
         """The last index whose effect is in the store. It is read once, at startup."""
         ...
 
+    @property
+    def applied_time(self) -> int:
+        """The hybrid time of the last applied payload, or 0. Times rise along a log."""
+        ...
+
+    def time_of(self, payload: bytes) -> int:
+        """The hybrid time of an entry's payload."""
+        ...
+
     def apply(self, index: int, payload: bytes) -> object:
         """Add a committed entry's effects to the batch, and record `index`. Must be deterministic and total."""
         ...
@@ -194,4 +203,8 @@ class Host(Protocol):
 
     def leadership_changed(self, group_id: int) -> None:
         """Note that the group's leader, term or role may have changed."""
+        ...
+
+    def follower_diverged(self, group_id: int) -> None:
+        """Note that the group, which this node leads, has lost entries that one of its followers had committed."""
         ...

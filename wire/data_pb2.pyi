@@ -672,7 +672,7 @@ class CopyProgress(_message.Message):
     def __init__(self, node_id: _Optional[str] = ..., sent_bytes: _Optional[int] = ..., percent: _Optional[int] = ...) -> None: ...
 
 class ReplicaStatus(_message.Message):
-    __slots__ = ("partition", "role", "leader", "term", "commit_index", "applied_index", "last_index", "first_index", "match_index", "index_backlog_records", "index_lag_ms", "voters", "learners", "target_replicas", "missing_since_ms", "history_bytes", "history_bytes_max", "stream_bytes", "stream_read_ago_ms", "copies", "written_index", "size_bytes", "operations_per_s", "cpu_percent", "pair")
+    __slots__ = ("partition", "role", "leader", "term", "commit_index", "applied_index", "last_index", "first_index", "match_index", "index_backlog_records", "index_lag_ms", "voters", "learners", "target_replicas", "missing_since_ms", "history_bytes", "history_bytes_max", "stream_bytes", "stream_read_ago_ms", "copies", "written_index", "size_bytes", "operations_per_s", "cpu_percent", "pair", "disagrees_with", "awaits_catalog")
     class MatchIndexEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -719,6 +719,8 @@ class ReplicaStatus(_message.Message):
     OPERATIONS_PER_S_FIELD_NUMBER: _ClassVar[int]
     CPU_PERCENT_FIELD_NUMBER: _ClassVar[int]
     PAIR_FIELD_NUMBER: _ClassVar[int]
+    DISAGREES_WITH_FIELD_NUMBER: _ClassVar[int]
+    AWAITS_CATALOG_FIELD_NUMBER: _ClassVar[int]
     partition: int
     role: str
     leader: str
@@ -744,7 +746,17 @@ class ReplicaStatus(_message.Message):
     operations_per_s: float
     cpu_percent: float
     pair: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, partition: _Optional[int] = ..., role: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., last_index: _Optional[int] = ..., first_index: _Optional[int] = ..., match_index: _Optional[_Mapping[str, int]] = ..., index_backlog_records: _Optional[int] = ..., index_lag_ms: _Optional[int] = ..., voters: _Optional[_Iterable[str]] = ..., learners: _Optional[_Iterable[str]] = ..., target_replicas: _Optional[_Iterable[str]] = ..., missing_since_ms: _Optional[int] = ..., history_bytes: _Optional[int] = ..., history_bytes_max: _Optional[int] = ..., stream_bytes: _Optional[_Mapping[str, int]] = ..., stream_read_ago_ms: _Optional[_Mapping[str, int]] = ..., copies: _Optional[_Iterable[_Union[CopyProgress, _Mapping]]] = ..., written_index: _Optional[int] = ..., size_bytes: _Optional[int] = ..., operations_per_s: _Optional[float] = ..., cpu_percent: _Optional[float] = ..., pair: _Optional[_Iterable[str]] = ...) -> None: ...
+    disagrees_with: _containers.RepeatedScalarFieldContainer[str]
+    awaits_catalog: bool
+    def __init__(self, partition: _Optional[int] = ..., role: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., last_index: _Optional[int] = ..., first_index: _Optional[int] = ..., match_index: _Optional[_Mapping[str, int]] = ..., index_backlog_records: _Optional[int] = ..., index_lag_ms: _Optional[int] = ..., voters: _Optional[_Iterable[str]] = ..., learners: _Optional[_Iterable[str]] = ..., target_replicas: _Optional[_Iterable[str]] = ..., missing_since_ms: _Optional[int] = ..., history_bytes: _Optional[int] = ..., history_bytes_max: _Optional[int] = ..., stream_bytes: _Optional[_Mapping[str, int]] = ..., stream_read_ago_ms: _Optional[_Mapping[str, int]] = ..., copies: _Optional[_Iterable[_Union[CopyProgress, _Mapping]]] = ..., written_index: _Optional[int] = ..., size_bytes: _Optional[int] = ..., operations_per_s: _Optional[float] = ..., cpu_percent: _Optional[float] = ..., pair: _Optional[_Iterable[str]] = ..., disagrees_with: _Optional[_Iterable[str]] = ..., awaits_catalog: bool = ...) -> None: ...
+
+class Divergence(_message.Message):
+    __slots__ = ("kept_in", "problem")
+    KEPT_IN_FIELD_NUMBER: _ClassVar[int]
+    PROBLEM_FIELD_NUMBER: _ClassVar[int]
+    kept_in: str
+    problem: str
+    def __init__(self, kept_in: _Optional[str] = ..., problem: _Optional[str] = ...) -> None: ...
 
 class RaftRequest(_message.Message):
     __slots__ = ("partitions", "since_s")
@@ -808,7 +820,7 @@ class RaftReply(_message.Message):
     def __init__(self, node_id: _Optional[str] = ..., cluster_id: _Optional[str] = ..., now_s: _Optional[float] = ..., replicas: _Optional[_Iterable[_Union[RaftState, _Mapping]]] = ...) -> None: ...
 
 class NodeStatus(_message.Message):
-    __slots__ = ("node_id", "az", "cluster_id", "catalog_version", "replicas", "connected_peers", "uptime_s", "pid", "connected_routers", "fault_injection", "faults", "damage", "disk_full", "cluster_level", "program_level", "compiled", "layout", "settings_json", "founders_met", "encryption", "routers", "throttling", "waiting_for_space", "first_directories", "detours", "hung_disk_operation", "has_slow_disk")
+    __slots__ = ("node_id", "az", "cluster_id", "catalog_version", "replicas", "connected_peers", "uptime_s", "pid", "connected_routers", "fault_injection", "faults", "damage", "disk_full", "cluster_level", "program_level", "compiled", "layout", "settings_json", "founders_met", "encryption", "routers", "throttling", "waiting_for_space", "first_directories", "detours", "hung_disk_operation", "has_slow_disk", "diverged")
     class WaitingForSpaceEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -830,6 +842,13 @@ class NodeStatus(_message.Message):
         key: str
         value: str
         def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    class DivergedEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: int
+        value: Divergence
+        def __init__(self, key: _Optional[int] = ..., value: _Optional[_Union[Divergence, _Mapping]] = ...) -> None: ...
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     AZ_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
@@ -857,6 +876,7 @@ class NodeStatus(_message.Message):
     DETOURS_FIELD_NUMBER: _ClassVar[int]
     HUNG_DISK_OPERATION_FIELD_NUMBER: _ClassVar[int]
     HAS_SLOW_DISK_FIELD_NUMBER: _ClassVar[int]
+    DIVERGED_FIELD_NUMBER: _ClassVar[int]
     node_id: str
     az: str
     cluster_id: str
@@ -884,7 +904,8 @@ class NodeStatus(_message.Message):
     detours: _containers.ScalarMap[str, str]
     hung_disk_operation: str
     has_slow_disk: bool
-    def __init__(self, node_id: _Optional[str] = ..., az: _Optional[str] = ..., cluster_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[ReplicaStatus, _Mapping]]] = ..., connected_peers: _Optional[_Iterable[str]] = ..., uptime_s: _Optional[float] = ..., pid: _Optional[int] = ..., connected_routers: _Optional[int] = ..., fault_injection: bool = ..., faults: _Optional[_Iterable[str]] = ..., damage: _Optional[str] = ..., disk_full: bool = ..., cluster_level: _Optional[int] = ..., program_level: _Optional[int] = ..., compiled: bool = ..., layout: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ..., settings_json: _Optional[bytes] = ..., founders_met: _Optional[_Iterable[str]] = ..., encryption: _Optional[_Union[NodeEncryption, _Mapping]] = ..., routers: _Optional[_Iterable[_Union[RouterVersion, _Mapping]]] = ..., throttling: _Optional[_Iterable[_Union[_catalog_pb2.Throttling, _Mapping]]] = ..., waiting_for_space: _Optional[_Mapping[str, str]] = ..., first_directories: _Optional[_Mapping[str, int]] = ..., detours: _Optional[_Mapping[str, str]] = ..., hung_disk_operation: _Optional[str] = ..., has_slow_disk: bool = ...) -> None: ...
+    diverged: _containers.MessageMap[int, Divergence]
+    def __init__(self, node_id: _Optional[str] = ..., az: _Optional[str] = ..., cluster_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[ReplicaStatus, _Mapping]]] = ..., connected_peers: _Optional[_Iterable[str]] = ..., uptime_s: _Optional[float] = ..., pid: _Optional[int] = ..., connected_routers: _Optional[int] = ..., fault_injection: bool = ..., faults: _Optional[_Iterable[str]] = ..., damage: _Optional[str] = ..., disk_full: bool = ..., cluster_level: _Optional[int] = ..., program_level: _Optional[int] = ..., compiled: bool = ..., layout: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ..., settings_json: _Optional[bytes] = ..., founders_met: _Optional[_Iterable[str]] = ..., encryption: _Optional[_Union[NodeEncryption, _Mapping]] = ..., routers: _Optional[_Iterable[_Union[RouterVersion, _Mapping]]] = ..., throttling: _Optional[_Iterable[_Union[_catalog_pb2.Throttling, _Mapping]]] = ..., waiting_for_space: _Optional[_Mapping[str, str]] = ..., first_directories: _Optional[_Mapping[str, int]] = ..., detours: _Optional[_Mapping[str, str]] = ..., hung_disk_operation: _Optional[str] = ..., has_slow_disk: bool = ..., diverged: _Optional[_Mapping[int, Divergence]] = ...) -> None: ...
 
 class NodeEncryption(_message.Message):
     __slots__ = ("root_key_id", "is_rewriting", "problem")

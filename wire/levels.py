@@ -108,6 +108,7 @@ COMMAND_LEVELS: Mapping[str, int] = MappingProxyType(
     | dict.fromkeys(("request_encryption", "confirm_encryption", "advance_encryption"), ENCRYPTION_LEVEL)
     | {"reset": RESET_LEVEL, "set_throttling": CAPACITY_LEVEL}
     | {"split_partition": SPLITS_LEVEL, "set_split": SPLITS_LEVEL, "forget_retired": EMPTYING_LEVEL}
+    | {"skip_forgotten": LOG_CHECKS_LEVEL}
 )
 
 # Nodes accept the messages that combine the appends of several groups.

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x11replication.proto\x12\ntrizone.v1\"5\n\x05\x45ntry\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\x12\x0f\n\x07payload\x18\x03 \x01(\x0c\"\x94\x02\n\x0bRaftMessage\x12\r\n\x05group\x18\x01 \x01(\r\x12\x0c\n\x04kind\x18\x02 \x01(\r\x12\x0c\n\x04term\x18\x03 \x01(\x04\x12\r\n\x05index\x18\x04 \x01(\x04\x12\x10\n\x08log_term\x18\x05 \x01(\x04\x12\x14\n\x0c\x63ommit_index\x18\x06 \x01(\x04\x12\x10\n\x08sequence\x18\x07 \x01(\x04\x12\x0c\n\x04\x66lag\x18\x08 \x01(\x08\x12\x0f\n\x07sent_at\x18\t \x01(\x01\x12\x10\n\x08payloads\x18\n \x03(\x0c\x12\x13\n\x0b\x65ntry_terms\x18\x0b \x03(\x04\x12\r\n\x05\x63hunk\x18\x0c \x01(\x0c\x12\x10\n\x08\x63hecksum\x18\r \x01(\r\x12*\n\nmembership\x18\x0e \x01(\x0b\x32\x16.trizone.v1.Membership\"K\n\nMembership\x12\x0e\n\x06voters\x18\x01 \x03(\t\x12\x10\n\x08learners\x18\x02 \x03(\t\x12\r\n\x05index\x18\x03 \x01(\x04\x12\x0c\n\x04pair\x18\x04 \x03(\t\"\xf0\x01\n\tPeerHello\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12\r\n\x05\x65poch\x18\x03 \x01(\x04\x12\x0e\n\x06target\x18\x04 \x01(\t\x12\r\n\x05level\x18\x05 \x01(\r\x12\x0f\n\x07\x61\x64\x64ress\x18\x06 \x01(\t\x12\x46\n\x11\x66irst_directories\x18\x07 \x03(\x0b\x32+.trizone.v1.PeerHello.FirstDirectoriesEntry\x1a\x37\n\x15\x46irstDirectoriesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x06:\x02\x38\x01\"\\\n\tPeerFrame\x12$\n\x05hello\x18\x01 \x01(\x0b\x32\x15.trizone.v1.PeerHello\x12)\n\x08messages\x18\x02 \x03(\x0b\x32\x17.trizone.v1.RaftMessage\"I\n\x07PeerAck\x12\x10\n\x08\x61\x63\x63\x65pted\x18\x01 \x01(\x08\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12\r\n\x05\x65poch\x18\x03 \x01(\x04\x12\r\n\x05level\x18\x04 \x01(\r\"\xde\x01\n\x0ePartitionFrame\x12\x0e\n\x06sender\x18\x01 \x01(\t\x12)\n\x08messages\x18\x02 \x03(\x0b\x32\x17.trizone.v1.RaftMessage\x12\x0b\n\x03via\x18\x03 \x01(\t\x12K\n\x11\x66irst_directories\x18\x04 \x03(\x0b\x32\x30.trizone.v1.PartitionFrame.FirstDirectoriesEntry\x1a\x37\n\x15\x46irstDirectoriesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x06:\x02\x38\x01\x32>\n\x04Peer\x12\x36\n\x04Pipe\x12\x15.trizone.v1.PeerFrame\x1a\x13.trizone.v1.PeerAck(\x01\x30\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x11replication.proto\x12\ntrizone.v1\"5\n\x05\x45ntry\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\x12\x0f\n\x07payload\x18\x03 \x01(\x0c\"\xf3\x02\n\x0bRaftMessage\x12\r\n\x05group\x18\x01 \x01(\r\x12\x0c\n\x04kind\x18\x02 \x01(\r\x12\x0c\n\x04term\x18\x03 \x01(\x04\x12\r\n\x05index\x18\x04 \x01(\x04\x12\x10\n\x08log_term\x18\x05 \x01(\x04\x12\x14\n\x0c\x63ommit_index\x18\x06 \x01(\x04\x12\x10\n\x08sequence\x18\x07 \x01(\x04\x12\x0c\n\x04\x66lag\x18\x08 \x01(\x08\x12\x0f\n\x07sent_at\x18\t \x01(\x01\x12\x10\n\x08payloads\x18\n \x03(\x0c\x12\x13\n\x0b\x65ntry_terms\x18\x0b \x03(\x04\x12\r\n\x05\x63hunk\x18\x0c \x01(\x0c\x12\x10\n\x08\x63hecksum\x18\r \x01(\r\x12*\n\nmembership\x18\x0e \x01(\x0b\x32\x16.trizone.v1.Membership\x12\x14\n\x0clog_checksum\x18\x0f \x01(\x07\x12-\n\tcommitted\x18\x10 \x01(\x0b\x32\x1a.trizone.v1.CommittedEntry\x12\x18\n\x10missing_since_ms\x18\x11 \x01(\x04\"U\n\x0e\x43ommittedEntry\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\x12\x10\n\x08\x63hecksum\x18\x03 \x01(\x07\x12\x14\n\x0c\x61pplied_time\x18\x04 \x01(\x04\"K\n\nMembership\x12\x0e\n\x06voters\x18\x01 \x03(\t\x12\x10\n\x08learners\x18\x02 \x03(\t\x12\r\n\x05index\x18\x03 \x01(\x04\x12\x0c\n\x04pair\x18\x04 \x03(\t\"\xf0\x01\n\tPeerHello\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12\r\n\x05\x65poch\x18\x03 \x01(\x04\x12\x0e\n\x06target\x18\x04 \x01(\t\x12\r\n\x05level\x18\x05 \x01(\r\x12\x0f\n\x07\x61\x64\x64ress\x18\x06 \x01(\t\x12\x46\n\x11\x66irst_directories\x18\x07 \x03(\x0b\x32+.trizone.v1.PeerHello.FirstDirectoriesEntry\x1a\x37\n\x15\x46irstDirectoriesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x06:\x02\x38\x01\"\\\n\tPeerFrame\x12$\n\x05hello\x18\x01 \x01(\x0b\x32\x15.trizone.v1.PeerHello\x12)\n\x08messages\x18\x02 \x03(\x0b\x32\x17.trizone.v1.RaftMessage\"I\n\x07PeerAck\x12\x10\n\x08\x61\x63\x63\x65pted\x18\x01 \x01(\x08\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12\r\n\x05\x65poch\x18\x03 \x01(\x04\x12\r\n\x05level\x18\x04 \x01(\r\"\xde\x01\n\x0ePartitionFrame\x12\x0e\n\x06sender\x18\x01 \x01(\t\x12)\n\x08messages\x18\x02 \x03(\x0b\x32\x17.trizone.v1.RaftMessage\x12\x0b\n\x03via\x18\x03 \x01(\t\x12K\n\x11\x66irst_directories\x18\x04 \x03(\x0b\x32\x30.trizone.v1.PartitionFrame.FirstDirectoriesEntry\x1a\x37\n\x15\x46irstDirectoriesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x06:\x02\x38\x01\x32>\n\x04Peer\x12\x36\n\x04Pipe\x12\x15.trizone.v1.PeerFrame\x1a\x13.trizone.v1.PeerAck(\x01\x30\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -38,21 +38,23 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_ENTRY']._serialized_start=33
   _globals['_ENTRY']._serialized_end=86
   _globals['_RAFTMESSAGE']._serialized_start=89
-  _globals['_RAFTMESSAGE']._serialized_end=365
-  _globals['_MEMBERSHIP']._serialized_start=367
-  _globals['_MEMBERSHIP']._serialized_end=442
-  _globals['_PEERHELLO']._serialized_start=445
-  _globals['_PEERHELLO']._serialized_end=685
-  _globals['_PEERHELLO_FIRSTDIRECTORIESENTRY']._serialized_start=630
-  _globals['_PEERHELLO_FIRSTDIRECTORIESENTRY']._serialized_end=685
-  _globals['_PEERFRAME']._serialized_start=687
-  _globals['_PEERFRAME']._serialized_end=779
-  _globals['_PEERACK']._serialized_start=781
-  _globals['_PEERACK']._serialized_end=854
-  _globals['_PARTITIONFRAME']._serialized_start=857
-  _globals['_PARTITIONFRAME']._serialized_end=1079
-  _globals['_PARTITIONFRAME_FIRSTDIRECTORIESENTRY']._serialized_start=630
-  _globals['_PARTITIONFRAME_FIRSTDIRECTORIESENTRY']._serialized_end=685
-  _globals['_PEER']._serialized_start=1081
-  _globals['_PEER']._serialized_end=1143
+  _globals['_RAFTMESSAGE']._serialized_end=460
+  _globals['_COMMITTEDENTRY']._serialized_start=462
+  _globals['_COMMITTEDENTRY']._serialized_end=547
+  _globals['_MEMBERSHIP']._serialized_start=549
+  _globals['_MEMBERSHIP']._serialized_end=624
+  _globals['_PEERHELLO']._serialized_start=627
+  _globals['_PEERHELLO']._serialized_end=867
+  _globals['_PEERHELLO_FIRSTDIRECTORIESENTRY']._serialized_start=812
+  _globals['_PEERHELLO_FIRSTDIRECTORIESENTRY']._serialized_end=867
+  _globals['_PEERFRAME']._serialized_start=869
+  _globals['_PEERFRAME']._serialized_end=961
+  _globals['_PEERACK']._serialized_start=963
+  _globals['_PEERACK']._serialized_end=1036
+  _globals['_PARTITIONFRAME']._serialized_start=1039
+  _globals['_PARTITIONFRAME']._serialized_end=1261
+  _globals['_PARTITIONFRAME_FIRSTDIRECTORIESENTRY']._serialized_start=812
+  _globals['_PARTITIONFRAME_FIRSTDIRECTORIESENTRY']._serialized_end=867
+  _globals['_PEER']._serialized_start=1263
+  _globals['_PEER']._serialized_end=1325
 # @@protoc_insertion_point(module_scope)

@@ -17,7 +17,7 @@ class Entry(_message.Message):
     def __init__(self, index: _Optional[int] = ..., term: _Optional[int] = ..., payload: _Optional[bytes] = ...) -> None: ...
 
 class RaftMessage(_message.Message):
-    __slots__ = ("group", "kind", "term", "index", "log_term", "commit_index", "sequence", "flag", "sent_at", "payloads", "entry_terms", "chunk", "checksum", "membership")
+    __slots__ = ("group", "kind", "term", "index", "log_term", "commit_index", "sequence", "flag", "sent_at", "payloads", "entry_terms", "chunk", "checksum", "membership", "log_checksum", "committed", "missing_since_ms")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
@@ -32,6 +32,9 @@ class RaftMessage(_message.Message):
     CHUNK_FIELD_NUMBER: _ClassVar[int]
     CHECKSUM_FIELD_NUMBER: _ClassVar[int]
     MEMBERSHIP_FIELD_NUMBER: _ClassVar[int]
+    LOG_CHECKSUM_FIELD_NUMBER: _ClassVar[int]
+    COMMITTED_FIELD_NUMBER: _ClassVar[int]
+    MISSING_SINCE_MS_FIELD_NUMBER: _ClassVar[int]
     group: int
     kind: int
     term: int
@@ -46,7 +49,22 @@ class RaftMessage(_message.Message):
     chunk: bytes
     checksum: int
     membership: Membership
-    def __init__(self, group: _Optional[int] = ..., kind: _Optional[int] = ..., term: _Optional[int] = ..., index: _Optional[int] = ..., log_term: _Optional[int] = ..., commit_index: _Optional[int] = ..., sequence: _Optional[int] = ..., flag: bool = ..., sent_at: _Optional[float] = ..., payloads: _Optional[_Iterable[bytes]] = ..., entry_terms: _Optional[_Iterable[int]] = ..., chunk: _Optional[bytes] = ..., checksum: _Optional[int] = ..., membership: _Optional[_Union[Membership, _Mapping]] = ...) -> None: ...
+    log_checksum: int
+    committed: CommittedEntry
+    missing_since_ms: int
+    def __init__(self, group: _Optional[int] = ..., kind: _Optional[int] = ..., term: _Optional[int] = ..., index: _Optional[int] = ..., log_term: _Optional[int] = ..., commit_index: _Optional[int] = ..., sequence: _Optional[int] = ..., flag: bool = ..., sent_at: _Optional[float] = ..., payloads: _Optional[_Iterable[bytes]] = ..., entry_terms: _Optional[_Iterable[int]] = ..., chunk: _Optional[bytes] = ..., checksum: _Optional[int] = ..., membership: _Optional[_Union[Membership, _Mapping]] = ..., log_checksum: _Optional[int] = ..., committed: _Optional[_Union[CommittedEntry, _Mapping]] = ..., missing_since_ms: _Optional[int] = ...) -> None: ...
+
+class CommittedEntry(_message.Message):
+    __slots__ = ("index", "term", "checksum", "applied_time")
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    TERM_FIELD_NUMBER: _ClassVar[int]
+    CHECKSUM_FIELD_NUMBER: _ClassVar[int]
+    APPLIED_TIME_FIELD_NUMBER: _ClassVar[int]
+    index: int
+    term: int
+    checksum: int
+    applied_time: int
+    def __init__(self, index: _Optional[int] = ..., term: _Optional[int] = ..., checksum: _Optional[int] = ..., applied_time: _Optional[int] = ...) -> None: ...
 
 class Membership(_message.Message):
     __slots__ = ("voters", "learners", "index", "pair")

@@ -16,7 +16,7 @@ from packaging.specifiers import SpecifierSet
 from packaging.utils import canonicalize_name
 
 from cli.inspection.findings import DoctorFinding, good, problem, warning
-from replication.raft.engine import RaftInvariantBroken, check_engine
+from replication.raft.engine import UnsupportedEngine, check_engine
 
 DISTRIBUTION = "trizone-server"
 LOCK = Path(__file__).parents[2] / "requirements.lock"
@@ -37,7 +37,7 @@ def check_installation() -> Iterator[DoctorFinding]:
     try:
         check_engine()
         yield good("engine", f"pysyncobj {installed.get('pysyncobj')} is the version that Trizone was tested with")
-    except RaftInvariantBroken as error:
+    except UnsupportedEngine as error:
         yield problem("engine", str(error), _REINSTALL)
 
 

@@ -179,6 +179,10 @@ class ClusterFolder:
         """Whether the data is deleted when the cluster ends."""
         return self.temporary_directory is not None
 
+    def command(self, arguments: str) -> str:
+        """Return the command line that runs `arguments`, such as `stop n1`, on this directory."""
+        return f"{TRIZONE} {arguments}{self.option}"
+
     @property
     def up_option(self) -> str:
         """The options with which `up` restarts this cluster from its last settings file."""

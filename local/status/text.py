@@ -15,6 +15,7 @@ from runtime.plurals import listed
 from topology.placement.partition_tree import CAUSES, branches
 from topology.status import node_progress
 from topology.status.health import describe_partitions
+from topology.status.recovery import loss_time
 from wire.channels import TIMED_OUT
 from wire.router_health import OWN_REASONS
 
@@ -178,7 +179,7 @@ def damage_lines(status: ClusterStatus) -> list[str]:
 def loss_lines(status: ClusterStatus) -> list[str]:
     """Return a line for each partition whose replicas may all have lost acknowledged writes."""
     return [
-        f"partition {partition.id}: writes since {_utc_text(partition.missing_since_ms)} may be missing"
+        f"partition {partition.id}: writes since {loss_time(partition.missing_since_ms, _utc_text)} may be missing"
         " because no replica has them on disk"
         for partition in status.partitions
         if partition.missing_since_ms

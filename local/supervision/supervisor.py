@@ -36,6 +36,7 @@ from runtime.files import free_bytes, is_empty
 from runtime.root_key import VARIABLE as ROOT_KEY_VARIABLE
 from topology.settings.certificates import operator_certificates
 from topology.settings.cluster import ClusterSettings, NodeSettings
+from topology.status.recovery import recovery_problems
 
 START_TIMEOUT_S = 60.0
 POLL_INTERVAL_S = 0.04
@@ -266,14 +267,15 @@ class Supervisor:
                 self._pause(started, deadline, missing)
 
     def _await_leaders(self, started: Sequence[ProcessRecord], deadline: float, *, is_new: bool) -> None:
-        surveyor = Surveyor(self._folder)
+        surveyor, problems = Surveyor(self._folder), list[str]()
 
         def poll() -> ClusterStatus:
-            responses = surveyor.poll().responses
+            survey = surveyor.poll()
+            problems[:] = [one.text for one in recovery_problems(list(survey.statuses.values()), self._folder.command)]
             self._reload()
-            return collect(self._settings, self._folder.cluster_id(), responses, (), {})
+            return collect(self._settings, self._folder.cluster_id(), survey.responses, (), {})
 
-        await_leaders(poll, partial(self._pause, started, deadline), self._echo)
+        await_leaders(poll, lambda missing: self._pause(started, deadline, "; ".join([missing, *problems])), self._echo)
         if is_new:
             await_preferred_leaders(poll, partial(self._pause, started, math.inf), self._clock)
 

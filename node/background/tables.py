@@ -238,11 +238,13 @@ class TableDaemon:
             report.routers.add(
                 router_id=session.router_id, catalog_version=session.catalog_version, level=session.level
             )
-        for group_id, replica in host.replicas.items():
-            if replica.state.lineage.splits:
-                report.splits.extend(unrecorded(host.catalog, group_id, replica.state.lineage))
         # Until the catalog lists the child of a split, the parent's progress would be taken to cover the child too.
-        silent = {split.parent for split in report.splits}
+        silent = set[int]()
+        for group_id, replica in host.replicas.items():
+            if replica.state.lineage.splits and (splits := unrecorded(host.catalog, group_id, replica.state.lineage)):
+                silent.add(group_id)
+                # The group may have lost this split and served the child's range since, so its leader must agree.
+                report.splits.extend(splits if replica.group.is_confirmed else ())
         for group_id, state in self._led_partitions():
             if group_id in silent:
                 continue
@@ -290,8 +292,9 @@ class TableDaemon:
 
     async def _report(self, report: data_pb2.NodeReport) -> None:
         self._reported, self._reported_at = report, self._clock.monotonic()
-        own_reply = self.take_report(report)
+        terms, own_reply = self._host.terms_awaiting_catalog(), self.take_report(report)
         if (reply := own_reply if own_reply.accepted else await self._sender.send(report)) is not None:
+            self._host.confirm_catalog(terms)
             self.confirmed_at, self._purge_round = self._reported_at, reply.purge_round
             if reply.purge_round not in (0.0, report.purge_round):
                 self.changed()

@@ -18,8 +18,10 @@ from node.base.disk_space import DiskSpace
 from node.base.interfaces import HostSettings, Links, Loop, stops_process
 from node.base.transaction_statistics import TransactionStatistics
 from node.hosting.colocated_reads import ColocatedReads
+from node.hosting.diverged_replicas import DivergedReplicas
 from node.hosting.known_catalog import KnownCatalog
 from node.hosting.node_directory import NodeDirectory
+from node.hosting.replica import Replica
 from node.hosting.replica_registry import NodeParts, Replicas
 from node.hosting.routers import Routers
 from node.hosting.surviving_children import CHILD_QUERY_KINDS
@@ -38,7 +40,7 @@ from runtime.clock import Clock
 from runtime.hybrid_clock import HybridClock
 from runtime.logs import get_logger
 from topology.placement.assignment import CATALOG_PARTITION
-from wire import catalog_pb2, data_pb2
+from wire import catalog_pb2, data_pb2, log_pb2
 from wire.data_pb2 import READ_COLOCATED
 from wire.levels import KNOWN_MEMBERSHIPS_LEVEL, SPLIT_QUERY_LEVEL
 from wire.operation_kinds import EVENTUAL_READS, STRONG_READS
@@ -61,7 +63,9 @@ class NodeHost:
         randomness: random.Random,
         metrics: NodeMetrics,
         stop_process: Callable[[BaseException], None],
+        keep_copy: Callable[[], str] | None = None,
     ) -> None:
+        """`keep_copy` is described in node.hosting.diverged_replicas."""
         self.settings = settings
         self.metrics = metrics
         self.hybrid_clock = HybridClock(clock)
@@ -112,6 +116,7 @@ class NodeHost:
         turns = Turns(parts, self.replicas, self._routers, links, loop, metrics, self.message_arrived, stop_process)
         self._turns, self.manager, self.quiescence = turns, turns.manager, turns.quiescence
         self.manager.births.on_pause = metrics.split_pause_seconds.observe
+        self.diverged = DivergedReplicas(self.replicas, keep_copy, self._read_in_thread, self._replace_replica)
         # These are called for every message, append or response, so they are bound directly instead of wrapped.
         self.send, self.journal_changed = turns.syncs.send, turns.syncs.journal_changed
         self.wake, self.kick, self.session_dirty = turns.wake, turns.kick, turns.session_dirty
@@ -139,6 +144,18 @@ class NodeHost:
         if group.is_leader:
             self.metrics.elections.labels(partition=group_id).inc()
         self._routers.publish_leader(group)
+
+    def follower_diverged(self, group_id: int) -> None:
+        """Make the catalog supersede the versions that its diverged replica has passed to routers and nodes."""
+        if group_id == CATALOG_PARTITION:
+            command = catalog_pb2.CatalogCommand(skip_forgotten=catalog_pb2.SkipForgotten())
+            self.replicas[group_id].propose_own(log_pb2.LogEntry(catalog_commands=[command]))
+        self._turns.wake(group_id)
+
+    def _replace_replica(self, group_id: int) -> None:
+        self.quiescence.end()
+        self.manager.replace(group_id)
+        self._turns.wake(group_id)
 
     # ------------------------------------------------------------------ arrivals
     @stops_process
@@ -230,6 +247,8 @@ class NodeHost:
             group.engine.events.record_attempt("declined", text)
             return  # a refusal would also rule this node out for necessary transfers
         group.receive(sender, message)
+        if kind is Kind.DIVERGED:
+            self.diverged.check(group)
         if group.wants_tick_after(kind):
             self._turns.dirty.add(group_id)
         elif group.can_advance():
@@ -362,6 +381,18 @@ class NodeHost:
         """Adopt a newer catalog from another node."""
         if self._known_catalog.adopt(catalog):
             self._turns.kick()
+
+    def terms_awaiting_catalog(self) -> dict[Replica, int]:
+        """Return the argument for `confirm_catalog`. Call it before the catalog's leader is contacted."""
+        return {replica: replica.group.term for replica in self.replicas.values() if replica.awaits_catalog}
+
+    def confirm_catalog(self, terms: dict[Replica, int]) -> None:
+        """Let recovered replicas serve, because the catalog's leader has found this node's catalog to be current."""
+        if terms and self._known_catalog.has_changed:
+            self.manager.publish_catalog()
+            self._turns.kick()
+        for replica, term in terms.items():
+            replica.confirmed_term = term
 
     def take_reported_membership(self, group_id: int, membership: Membership) -> None:
         """Pass a membership from another node's report to this node's replica, if that has no leader.

@@ -27,8 +27,10 @@ from node.reads.range_slices import RangeSlices
 from node.sessions.expiry import ExpiryDone, ExpirySession
 from node.sessions.partner import PartnerSession
 from node.sessions.router import RouterSession
+from replication.raft.recovery import TERMS_SKIPPED
 from replication.raft.replica import RaftReplica
 from runtime.hybrid_clock import HybridClock
+from topology.placement.assignment import CATALOG_PARTITION
 from wire import data_pb2, log_pb2
 from wire.operation_kinds import EVALUATED, EVENTUAL_READS, READ_ROUNDS, STRONG_READS
 from wire.partition_messages import PartitionKind, PartitionMessage
@@ -57,6 +59,8 @@ class Replica:
         self.transfer = Transfer(group)
         # The first hashes of the children that the catalog lists, in ascending order.
         self.child_hashes: list[bytes] = []
+        # A term that the group had reached before this node's catalog was last known to be current.
+        self.confirmed_term = 0
         self._hybrid_clock = hybrid_clock
         self._range_slices = range_slices
         self._disk_reads = disk_reads
@@ -99,11 +103,19 @@ class Replica:
         """
         return bool(self.child_hashes) and self.state.lineage.can_split_at(self.child_hashes[0])
 
+    @property
+    def awaits_catalog(self) -> bool:
+        """Whether the group may have been recovered since this node's catalog was last known to be current.
+
+        A leader must not serve then: the recovery may have lost a split that only a newer catalog lists.
+        """
+        return self.group.term - self.confirmed_term >= TERMS_SKIPPED and self.group.group_id != CATALOG_PARTITION
+
     def arrive(self, session: RouterSession, operation: data_pb2.Operation, kind: int) -> bool:
         """Queue, serve or reject one operation. Return True if the partition needs a turn."""
         if kind in EVENTUAL_READS:
             return self.eventual_reads.arrive(session, operation)
-        if self.child_hashes and self.lacks_split and belongs_to_child(operation, self.child_hashes):
+        if self.awaits_catalog or (self.lacks_split and belongs_to_child(operation, self.child_hashes)):
             status = data_pb2.UNAVAILABLE if self.group.is_leader else data_pb2.NOT_LEADER
             session.refuse(operation.id, status, self.group.leader_id)
             return False
@@ -162,7 +174,7 @@ class Replica:
         """Handle a message from a replica of another partition. The caller must schedule a turn."""
         if message.kind is PartitionKind.FEED:
             is_splitting = self.leadership is not None and self.leadership.split.is_proposed
-            self._incoming_feeds.arrived(sender, message, is_splitting or self.lacks_split)
+            self._incoming_feeds.arrived(sender, message, is_splitting or self.lacks_split or self.awaits_catalog)
         elif message.kind is PartitionKind.DELIVERY_QUERY:
             if self.state.has_delivered_for(message.partition):
                 self._cluster.send(sender, message.partition, PartitionMessage(PartitionKind.DELIVERED, 0))

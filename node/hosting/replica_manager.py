@@ -15,11 +15,11 @@ from node.hosting.replica_registry import NodeParts, Replicas
 from node.hosting.routers import Routers
 from node.hosting.surviving_children import SurvivingChildren
 from node.hosting.syncs import Syncs
-from node.storage.identity import raise_format
+from node.storage.identity import has_format_of, raise_format
 from replication.batching.appends import SharedAppends
 from replication.raft.replica import RaftReplica
 from topology.placement.splits import child_hashes
-from wire.levels import HUNG_DISKS_LEVEL, SHARED_APPENDS_LEVEL, TRANSFER_CHECK_LEVEL
+from wire.levels import HUNG_DISKS_LEVEL, LOG_CHECKS_LEVEL, SHARED_APPENDS_LEVEL, TRANSFER_CHECK_LEVEL
 
 
 class ReplicaManager:
@@ -27,6 +27,7 @@ class ReplicaManager:
         self, parts: NodeParts, replicas: Replicas, routers: Routers, syncs: Syncs, shared_appends: SharedAppends
     ) -> None:
         self._store = parts.store
+        self._settings = parts.settings
         self.catalog = parts.catalog
         self._directory = parts.directory
         self._replicas = replicas
@@ -35,6 +36,8 @@ class ReplicaManager:
         self._shared_appends = shared_appends
         # The cluster level, which determines the messages and formats that may be used (wire.levels).
         self.level = 0
+        # The first election after a power cut needs these checks, and may come before this node has a catalog.
+        self._checked_logs_before = has_format_of(parts.store, LOG_CHECKS_LEVEL)
         # The peers whose streams are up, in the order in which they connected.
         self.connected_peers: dict[str, None] = {}
         self._child_hashes: dict[int, list[bytes]] = {}
@@ -56,14 +59,22 @@ class ReplicaManager:
     def _enable_features(self, replica: Replica) -> None:
         replica.transfer.can_check = self.level >= TRANSFER_CHECK_LEVEL
         replica.group.election.may_refuse_temporarily = self.level >= HUNG_DISKS_LEVEL
+        replica.group.checks.is_enabled = self._checked_logs_before or self.level >= LOG_CHECKS_LEVEL
         if self.level >= SHARED_APPENDS_LEVEL:
             replica.group.share_appends(self._shared_appends.add)
 
-    def close(self, group_id: int) -> None:
-        """Delete a replica that has left this node. Call it in a turn, before the batch is written."""
+    def close(self, group_id: int) -> Replica:
+        """Delete a replica from this node. The batch must be written before anything is read from the store."""
         replica = self._replicas.delete(group_id)
         self._syncs.forget(group_id)
         self._routers.replica_deleted(replica)
+        return replica
+
+    def replace(self, group_id: int) -> None:
+        """Replace a replica that has a rebuild mark with the empty one that a start with --rebuild would open."""
+        self.close(group_id).state.write_batch_now()
+        founders = self._settings.partitions.get(group_id, ())
+        self.open(group_id, founders if self._settings.node_id in founders else ())
 
     def publish_catalog(self) -> bool:
         """Pass a changed catalog to the replicas and routers.

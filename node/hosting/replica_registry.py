@@ -231,6 +231,7 @@ class Replicas(dict[int, Replica]):
             self._parts.catalog.drop_replica()
         replica.state.delete()
         self._share_memory()
-        retire(self._parts.store, group_id, group.journal.highest_position)
+        # The end of a diverged log means nothing in the group's history. Its rebuild mark protects the group instead.
+        retire(self._parts.store, group_id, (0, 0) if group.follower.has_diverged else group.journal.highest_position)
         log.info("replica_closed", partition=group_id, membership_index=group.membership.index)
         return replica

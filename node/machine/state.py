@@ -139,6 +139,9 @@ class PartitionState:
     def applied_time(self) -> int:
         return self._hybrid_time
 
+    def time_of(self, payload: bytes) -> int:
+        return log_pb2.LogEntry.FromString(payload).hybrid_time
+
     def apply(self, index: int, payload: bytes) -> object:
         """Add the effects of one committed entry to the batch."""
         entry = log_pb2.LogEntry.FromString(payload)

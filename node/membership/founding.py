@@ -18,7 +18,7 @@ from typing import Final
 import orjson
 
 from node.membership.joining import CALL_TIMEOUT_S, describe
-from node.storage.identity import DataMismatch, identity_in
+from node.storage.identity import DataMismatch, has_format_of
 from replication.log.marks import read_mark
 from replication.ports import Family, Store, StoreReader
 from topology.base.ring import PARTITIONS_MAX
@@ -26,7 +26,7 @@ from topology.settings.certificates import certificates_of
 from topology.settings.cluster import ClusterSettings
 from wire import data_pb2
 from wire.http2.unary import UnaryChannel
-from wire.levels import DIRECTORY_IDS_LEVEL, storage_format
+from wire.levels import DIRECTORY_IDS_LEVEL
 from wire.tls_roles import NODE
 
 _KEY: Final = b"directories"
@@ -43,8 +43,8 @@ def identify_directory(store: Store, node_id: str, number: int, *, is_new: bool)
 
     A directory that an earlier release created gets its id when the node first starts after the upgrade has finished.
     """
-    ids, identity = stored_directories(store), identity_in(store) or {}
-    is_due = is_new or identity["format"] >= storage_format(DIRECTORY_IDS_LEVEL)
+    ids = stored_directories(store)
+    is_due = is_new or has_format_of(store, DIRECTORY_IDS_LEVEL)
     # A data loss marks every possible group id, and an unused id keeps its mark forever.
     has_lost_data = read_mark(store, PARTITIONS_MAX) is not None
     if is_due and node_id not in ids and not has_lost_data:

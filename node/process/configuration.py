@@ -9,6 +9,7 @@ import argparse
 import asyncio
 import contextlib
 import dataclasses
+import os
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -20,6 +21,7 @@ from replication.group import ReplicationSettings
 from replication.transport.grpc import QUEUED_BYTES_MAX
 from runtime import logs
 from runtime.fault_token import MissingFaultToken, read_token
+from runtime.system.machine import boot_id
 from runtime.system.memory import process_memory_bytes
 from topology.base.addresses import join_address, split_address
 from topology.base.arguments import address_argument
@@ -35,6 +37,8 @@ log = logs.get_logger()
 EXIT_UNSAFE = 1
 EXIT_USAGE = 2
 DAMAGE_OPTION = "--damage"
+# Replaces the boot id of the machine, to rehearse a power cut.
+BOOT_ID_VARIABLE = "TRIZONE_BOOT_ID"
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +55,7 @@ class StartOptions:
     rebuild: bool = False
     # A description of the damage, if the store was found damaged during this start.
     damage: str = ""
+    boot_id: str = ""
     # Whether the node leaves the cluster when it is stopped.
     leaves: bool = False
     # None for a founding node.
@@ -134,6 +139,7 @@ def read_options(arguments: list[str]) -> StartOptions:
         parser.exit(EXIT_USAGE, f"{error}\n")
     except KeyError as error:
         parser.exit(EXIT_USAGE, f"{options.config}: {error.args[0]}\n")
+    start = dataclasses.replace(start, boot_id=os.environ.get(BOOT_ID_VARIABLE) or boot_id())
     return dataclasses.replace(
         start, rebuild=options.rebuild, damage=options.damage, leaves=options.leave_on_stop, certificates=certificates
     )

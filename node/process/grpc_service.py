@@ -269,6 +269,7 @@ class NodeService:
             first_directories=self._first_directories,
             encryption=self._tables.encryption.status(),
             throttling=host.catalog.throttling if host.catalog is not None else (),
+            diverged=host.diverged.found,
         )
         for session in host.sessions:
             status.routers.add(router_id=session.router_id, catalog_version=session.catalog_version)
@@ -303,6 +304,8 @@ class NodeService:
                 stream_read_ago_ms=_recent_reads(partition.state.history, streams, self._clock.monotonic()),
                 copies=self._copies(group_id),
                 written_index=partition.state.written_index,
+                disagrees_with=sorted(partition.group.checks.disagreeing),
+                awaits_catalog=partition.awaits_catalog,
             )
         self._tables.split_watch.describe(status.replicas)
         return status

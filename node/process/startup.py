@@ -16,13 +16,16 @@ from node.encryption.keys import check_store_keys, keys_in
 from node.membership.founding import check_first_start, check_restart
 from node.membership.home import removal_mark
 from node.process.configuration import DAMAGE_OPTION, EXIT_UNSAFE, EXIT_USAGE, StartOptions, memory_plan
-from node.process.wiring import NodeProcess
+from node.process.wiring import NodeProcess, stop_now
+from node.storage.boots import BOOT_KEY
 from node.storage.damaged_store import SetAsideFailed, must_rebuild, note_damage, noted_damage, set_aside
 from node.storage.errors import StoreDamaged, StoreError
 from node.storage.flushing import slots_of_zone
 from node.storage.identity import DataMismatch
 from node.storage.rocks import RocksStore
+from replication.invariants import RaftInvariantBroken
 from replication.log.records import JournalCorrupt
+from replication.ports import Family
 from runtime import logs
 from runtime.clock import SystemClock
 from runtime.files import is_empty
@@ -45,6 +48,8 @@ def run_or_rebuild(start: StartOptions) -> None:
         run(dataclasses.replace(start, rebuild=start.rebuild or must_rebuild(start.folder)))
     except (StoreDamaged, JournalCorrupt) as error:
         _rebuild(start, error)
+    except RaftInvariantBroken as error:
+        stop_now(error, node_id=start.node.id)
     except StoreError as error:
         log.error("store_not_opened", reason=str(error))
         raise SystemExit(EXIT_UNSAFE) from error
@@ -94,6 +99,8 @@ def run(start: StartOptions) -> None:
     except (StoreDamaged, JournalCorrupt):
         _close_damaged(store)
         raise
+    # Bypass the shared batch, which may hold part of a turn.
+    store.write_now(Family.META, BOOT_KEY, None)
     store.sync()
     store.close()
     log.info("node_stopped")

@@ -27,6 +27,7 @@ from node.base.counters import NodeMetrics
 from node.base.disk_space import has_free_space
 from node.base.interfaces import HostSettings
 from node.base.memory_budget import MemoryPlan
+from node.encryption.keys import FILE_NAME as KEY_FILE
 from node.encryption.keys import StoreKeys
 from node.encryption.purge import FilePurger
 from node.encryption.store import EncryptedStore
@@ -47,11 +48,13 @@ from node.process.configuration import EXIT_UNSAFE, EXIT_USAGE, StartOptions, ho
 from node.process.grpc_service import NodeService, transfer_all
 from node.process.uv_loop import UvLoop
 from node.relay.wiring import NodeRelay
+from node.storage.boots import has_lost_power, record_boot
 from node.storage.compactor import Compactor, gauge_of
-from node.storage.damaged_store import is_damage, note_damage, rebuild_begun
+from node.storage.damaged_store import copy_aside, is_damage, note_damage, rebuild_begun
 from node.storage.identity import DataMismatch, claim, identity_in
 from node.storage.replica_sizes import Disk, estimate
 from node.storage.rocks import RocksStore
+from replication.invariants import RaftInvariantBroken
 from replication.ports import Store
 from replication.transport.grpc import PeerLink, PeerLinks, PeerService
 from runtime import compiled, logs
@@ -75,7 +78,7 @@ log = logs.get_logger()
 _GC_THRESHOLDS = (2000, 1, 10_000)
 
 
-def stop_now(error: BaseException, folder: Path | None = None) -> None:
+def stop_now(error: BaseException, folder: Path | None = None, node_id: str = "NAME") -> None:
     """Exit immediately, without writing or sending anything more, because an invariant broke or the disk failed.
 
     Damage to the store is recorded in `folder`, because the next start might not detect it.
@@ -88,7 +91,11 @@ def stop_now(error: BaseException, folder: Path | None = None) -> None:
         if folder is not None and is_damage(error):
             log.error("store_damaged", folder=str(folder), reason=str(error))
             note_damage(folder, str(error))
-        log.error("node_stops", reason=str(error), exc_info=error)
+        if isinstance(error, RaftInvariantBroken):
+            way_out = f"run `trizone start {node_id} --rebuild`, which keeps this node's data for a bug report"
+            log.error("node_stops", reason=f"{error}; {way_out}")
+        else:
+            log.error("node_stops", reason=str(error), exc_info=error)
         sys.stderr.flush()
     finally:
         os._exit(EXIT_UNSAFE)
@@ -104,14 +111,17 @@ def _claim(start: StartOptions, store: RocksStore, partitions: dict[int, tuple[s
             f"node {start.node.id} is a member of the cluster, but {start.folder} is empty; "
             "if its data is lost, start it with --rebuild"
         )
+    if is_cut := has_lost_power(store, start.boot_id):
+        log.warning("power_cut", reason="the machine went down while this node ran with `durability: os`")
     claim(
         store,
         node_id=start.node.id,
         cluster_id=start.cluster_id,
         partitions=partitions,
         rebuild_nonce=random.SystemRandom().getrandbits(64) if start.rebuild else None,
-        cut_nonce=random.SystemRandom().getrandbits(64) if store.cut else None,
+        cut_nonce=random.SystemRandom().getrandbits(64) if is_cut or store.cut else None,
     )
+    record_boot(store, start.boot_id if start.settings.durability == "os" else None)
     # The store itself now records that it is being rebuilt.
     rebuild_begun(start.folder)
     if enrollment is None:
@@ -145,7 +155,7 @@ class NodeProcess:
         self.loop = UvLoop(Pacer(settings.replication.pacing_us // 4))
         self.links = PeerLinks()
         self.pacer = Pacer(settings.replication.pacing_us)
-        self.stop = functools.partial(stop_now, folder=start.folder)
+        self.stop = functools.partial(stop_now, folder=start.folder, node_id=node.id)
         self.host = self._create_host(host_settings(start, memory, partitions), encrypted, clock)
         self._directories = FirstDirectories(node.id, self.host.settings.founders, encrypted, self.stop)
         # From here on, damage stops the process. Callers could otherwise mistake it for one failed request.
@@ -209,11 +219,15 @@ class NodeProcess:
                 randomness=random.Random(),
                 metrics=self.metrics,
                 stop_process=self.stop,
+                keep_copy=self._keep_copy if self.start.settings.storage.on_damage == "rebuild" else None,
             )
         except Exception:
             # Do not leave the sync thread running.
             self.loop.close()
             raise
+
+    def _keep_copy(self) -> str:
+        return str(copy_aside(self.start.folder, self.store.copy_to, KEY_FILE, SystemClock.wall_ms()))
 
     def _create_readiness(self) -> Readiness:
         return Readiness(

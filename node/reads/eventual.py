@@ -65,7 +65,7 @@ class EventualReads:
         group = self._group
         # A replica whose entries wait for a hung disk would return ever older items, and no new stream records.
         is_stuck = self._disk_reads.is_rejecting and group.blocked_entries > 0
-        if is_stuck or group.journal.is_rebuilding or not group.members.is_voter:
+        if is_stuck or group.journal.is_rebuilding or group.follower.has_conflict or not group.members.is_voter:
             session.refuse(operation.id, data_pb2.UNAVAILABLE)
             return False
         if operation.kind in _STREAM_KINDS:

@@ -6,13 +6,14 @@ The most recent damaged store is never deleted.
 
     <folder>/DAMAGED                describes the damage; the node will not use this store again
     <folder>.rebuild                the next store in <folder> must be rebuilt
-    <folder>.damaged-<time>         a damaged store; the newest DAMAGED_FOLDERS_MAX are kept
+    <folder>.damaged-<time>         a damaged store, or a copy with a diverged replica; the newest few are kept
 """
 
 from __future__ import annotations
 
 import contextlib
 import shutil
+from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -64,8 +65,7 @@ def must_rebuild(folder: Path) -> bool:
 
 def set_aside(folder: Path, reason: str, wall_ms: int) -> Path:
     """Write the rebuild marker, then move the damaged directory aside and return its path. Raises SetAsideFailed."""
-    moment = datetime.fromtimestamp(wall_ms / 1000, UTC).strftime("%Y%m%dT%H%M%S")
-    aside = folder.with_name(f"{folder.name}.damaged-{moment}.{wall_ms % 1000:03d}Z")
+    aside = _aside(folder, wall_ms)
     try:
         _write(_rebuild_marker(folder), reason[:REASON_CHARACTERS_MAX])
         folder.rename(aside)
@@ -74,8 +74,23 @@ def set_aside(folder: Path, reason: str, wall_ms: int) -> Path:
         raise SetAsideFailed(
             f"cannot move {folder} to {aside}: {error.strerror}; the data directory must not be a mount point"
         ) from error
-    for old in _damaged_folders(folder)[:-DAMAGED_FOLDERS_MAX]:
-        shutil.rmtree(old, ignore_errors=True)
+    _delete_oldest(folder)
+    return aside
+
+
+def copy_aside(folder: Path, copy_store: Callable[[Path], None], key_file: str, wall_ms: int) -> Path:
+    """Copy an open store and its key file, if any, and return the copy's path. Blocks. Raises StoreError."""
+    aside = _aside(folder, wall_ms)
+    copy_store(aside)
+    try:
+        if (folder / key_file).exists():
+            with open(shutil.copy(folder / key_file, aside), "rb") as file:
+                sync_file(file.fileno())
+        sync_folder(aside)
+        sync_folder(folder.parent)
+    except OSError as error:
+        raise StoreError(f"cannot copy the store to {aside}: {error.strerror}") from error
+    _delete_oldest(folder)
     return aside
 
 
@@ -87,9 +102,15 @@ def rebuild_begun(folder: Path) -> None:
         sync_folder(mark.parent)
 
 
-def _damaged_folders(folder: Path) -> list[Path]:
+def _aside(folder: Path, wall_ms: int) -> Path:
+    moment = datetime.fromtimestamp(wall_ms / 1000, UTC).strftime("%Y%m%dT%H%M%S")
+    return folder.with_name(f"{folder.name}.damaged-{moment}.{wall_ms % 1000:03d}Z")
+
+
+def _delete_oldest(folder: Path) -> None:
     # The timestamps have a fixed width, so the names sort from oldest to newest.
-    return sorted(folder.parent.glob(f"{folder.name}.damaged-*"))
+    for old in sorted(folder.parent.glob(f"{folder.name}.damaged-*"))[:-DAMAGED_FOLDERS_MAX]:
+        shutil.rmtree(old, ignore_errors=True)
 
 
 def _rebuild_marker(folder: Path) -> Path:

@@ -111,6 +111,12 @@ def claim(
         store.sync()
 
 
+def has_format_of(store: StoreReader, level: int) -> bool:
+    """Whether the store's format shows that the cluster has reached `level`."""
+    stored = identity_in(store)
+    return stored is not None and stored["format"] >= storage_format(level)
+
+
 def raise_format(store: Store, level: int) -> None:
     """Add the storage format for `level` to the batch, so that it is on disk no later than any record that needs it."""
     stored = identity_in(store)

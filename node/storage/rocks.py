@@ -335,6 +335,15 @@ class RocksStore(_RocksReader):
         except Exception as error:
             raise store_error(error, f"cannot sync {self._folder}") from error
 
+    def copy_to(self, folder: Path) -> None:
+        """Make a durable copy of the store, whose table files are hard links. Blocks. Raises StoreError."""
+        try:
+            # Unlike a flush, a checkpoint holds the GIL, so leave it as little work as possible.
+            self.flush_all()
+            rocksdict.Checkpoint(self._db).create_checkpoint(str(folder))
+        except Exception as error:
+            raise StoreError(f"cannot copy the store to {folder}: {error}") from error
+
     def compact(self, family: Family, start: bytes, end: bytes, *, rewrites_all: bool = False) -> None:
         """Reclaim the space of deleted rows in a range. Blocks, but releases the GIL. Raises StoreError.
 

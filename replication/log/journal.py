@@ -25,14 +25,16 @@ from typing import Final, overload
 from google.protobuf.message import DecodeError
 from pysyncobj.journal import Journal
 
+from replication.invariants import broken
 from replication.log.group_records import put_membership, read_floor, read_membership
-from replication.log.marks import clear_mark, has_lost_tail_mark, read_mark
+from replication.log.marks import clear_mark, has_lost_tail_mark, mark_rebuilding, read_mark
 from replication.log.records import (
     LOG_KEY,
     RECORD_VERSION,
     SEALED_TERM,
     JournalCorrupt,
     base_key,
+    checksum_of,
     decode_base,
     decode_hard_state,
     decode_log_entry,
@@ -152,7 +154,21 @@ class GroupJournal(Journal):
 
     def term_at(self, index: int) -> int:
         """The term of the entry at `index`, which must be between the base and the last entry."""
-        return self.last_term if index == self.last_index else self.entries[index - self.first_index].term
+        if index == self.last_index:
+            return self.last_term
+        if not self.first_index <= index < self.last_index:
+            raise broken(self._group_id, f"entry {index} is outside the log {self.first_index}..{self.last_index}")
+        return self.entries[index - self.first_index].term
+
+    def checksum_at(self, index: int) -> int:
+        """The checksum of the entry at `index`, or 0 for the base, whose content is gone."""
+        return checksum_of(self.entries[index - self.first_index].command) if index > self.first_index else 0
+
+    def has(self, index: int, term: int, checksum: int) -> bool:
+        """Whether the log has this entry, counting the base. An unknown checksum matches any other."""
+        if not self.first_index <= index <= self.last_index or self.term_at(index) != term:
+            return False
+        return not checksum or self.checksum_at(index) in (0, checksum)
 
     def last_containing(self, part: bytes, after_index: int) -> int:
         """The index of the newest entry after `after_index` that contains `part`, or 0. Searches only the last few."""
@@ -203,6 +219,12 @@ class GroupJournal(Journal):
         """Mark the entries up to `covered_index` as durable, except those that were replaced during the sync."""
         self.durable_index = max(self.durable_index, min(covered_index, self._replaced_from - 1, self.last_index))
 
+    def set_rebuild_mark(self, nonce: int) -> None:
+        """Treat the replica as if it had lost its disk, as part of the current write batch."""
+        self.clear_rebuild_mark()
+        self.rebuild_nonce, self.is_rebuilding = nonce, True
+        mark_rebuilding(self._store, [self._group_id], nonce)
+
     def clear_rebuild_mark(self) -> None:
         """End the rebuild, as part of the current write batch."""
         self.rebuild_nonce = None
@@ -219,18 +241,24 @@ class GroupJournal(Journal):
 
     # ------------------------------------------------------------------ the engine's interface
     def add(self, command: bytes, idx: int, term: int) -> None:
+        if idx != self.last_index + 1 or term < self.last_term:
+            last = f"entry {self.last_index} of term {self.last_term}"
+            raise broken(self._group_id, f"entry {idx} of term {term} cannot follow {last}")
         self.entries.append(LogEntry(command, idx, term))
         self.last_index, self.last_term = idx, term
         self.payload_bytes += len(command)
         if command[0] == MEMBERSHIP:
             self._add_membership(command, idx)
+            old, new = self._memberships[-2:]
+            if not new.may_follow(old):
+                raise broken(self._group_id, f"a membership in which {new.describe()} follows {old.describe()}")
         key = LOG_KEY.pack(self._group_id, idx)
         checksum = _crc32(command, _crc32(key + _TERM.pack(term)))
         self._store.put(_LOG, key, SEALED_TERM.pack(RECORD_VERSION, checksum, term) + command)
         self._host.journal_changed(self._group_id)
 
     def clear(self) -> None:
-        raise AssertionError("the log is never cleared")
+        raise broken(self._group_id, "the log was to be cleared")
 
     def deleteEntriesFrom(self, entryFrom: int) -> None:
         """Remove the tail of the log. `entryFrom` is a position in `entries`, not a log index."""
@@ -301,6 +329,11 @@ class GroupJournal(Journal):
 
     def setCurrentTerm(self, term: int, votedForNodeId: str | None) -> None:
         """Add the term and vote to the write batch. Messages that depend on them are held until the sync."""
+        if term < self._term:
+            raise broken(self._group_id, f"the term falls from {self._term} to {term}")
+        # The end of a rebuild replaces a vote that the replica cast in a recovery.
+        if term == self._term and self._vote not in (None, votedForNodeId) and not self.is_rebuilding:
+            raise broken(self._group_id, f"the vote in term {term} changes from {self._vote} to {votedForNodeId}")
         self._term, self._vote = term, votedForNodeId
         put_hard_state(self._store, self._group_id, term, votedForNodeId)
         self._host.journal_changed(self._group_id)

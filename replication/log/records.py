@@ -27,6 +27,8 @@ RECORD_VERSION: Final = 2
 FIRST_POSITION: Final = (1, 0)
 # pysyncobj's command type for an entry with a state machine payload.
 REGULAR: Final = b"\x00"
+# The type of a term's first entry. From level 13 on, a random number follows it, which makes the entry unique.
+NO_OP: Final = b"\x01"
 
 
 class JournalCorrupt(Exception):
@@ -105,6 +107,11 @@ def decode_log_entry(key: bytes, record: bytes) -> tuple[bytes, int, int]:
     """Return the command (type byte and payload), index and term of a LOG record. Raises JournalCorrupt."""
     content = unseal(key, record)
     return content[_TERM.size :], LOG_KEY.unpack(key)[1], _TERM.unpack_from(content)[0]
+
+
+def checksum_of(command: bytes) -> int:
+    """The checksum by which replicas compare a log entry. It is never 0, which stands for an unknown checksum."""
+    return zlib.crc32(command) or 1
 
 
 def payload_start(record: bytes) -> bytes:

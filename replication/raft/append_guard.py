@@ -4,6 +4,7 @@ pysyncobj always truncates its log after the append's previous entry. A duplicat
 discard entries that were already acknowledged.
 
 Invariant: matching entries are never removed, and nothing at or below the commit index is replaced (Raft section 5.3).
+Entries match only if their contents do, because a group that has lost writes may use a term twice.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ import enum
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from replication.log.records import checksum_of
 from replication.messages import LogEntry
 
 
@@ -19,7 +21,7 @@ class AppendAction(enum.Enum):
     REJECT = 1  # the log has no matching entry at `at_index`; the leader should send from `retry_index`
     MATCHED = 2  # the log already matches the leader's up to `at_index`, and nothing is new
     APPEND = 3  # replace everything after (`at_index`, `log_term`) with `entries`
-    CONFLICT = 4  # the leader contradicts a committed entry, so the process must stop
+    CONFLICT = 4  # the leader contradicts the committed entry at `at_index`
 
 
 class AppendDecision(NamedTuple):
@@ -31,9 +33,17 @@ class AppendDecision(NamedTuple):
 
 
 def check_append(
-    log: Sequence[LogEntry], commit_index: int, index: int, log_term: int, entries: Sequence[LogEntry]
+    log: Sequence[LogEntry],
+    commit_index: int,
+    index: int,
+    log_term: int,
+    entries: Sequence[LogEntry],
+    log_checksum: int = 0,
 ) -> AppendDecision:
-    """Compare an append of `entries` after (`index`, `log_term`) with `log`, whose first element is the base."""
+    """Compare an append of `entries` after (`index`, `log_term`) with `log`, whose first element is the base.
+
+    `log_checksum` is the checksum of the leader's entry at `index`, or 0 if it is unknown.
+    """
     base = log[0].index
     last = log[-1].index
     if index < base:
@@ -45,17 +55,14 @@ def check_append(
         index, log_term = base, log[0].term
     if index > last:
         return AppendDecision(AppendAction.REJECT, index, retry_index=last + 1)
-    if log[index - base].term != log_term:
+    previous = log[index - base]
+    if previous.term != log_term or (log_checksum and index > base and checksum_of(previous.command) != log_checksum):
         if index <= commit_index:
             return AppendDecision(AppendAction.CONFLICT, index)
         return AppendDecision(AppendAction.REJECT, index, retry_index=_start_of_term(log, index - base, commit_index))
     matching = 0
     position = index + 1 - base
-    while (
-        matching < len(entries)
-        and position + matching < len(log)
-        and log[position + matching].term == entries[matching].term
-    ):
+    while matching < len(entries) and position + matching < len(log) and log[position + matching] == entries[matching]:
         matching += 1
     matched_index = index + matching
     if matching == len(entries) and last > matched_index:

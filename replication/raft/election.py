@@ -17,6 +17,7 @@ from replication.events import Events
 from replication.group import ReplicaParts
 from replication.messages import Kind, Message
 from replication.raft.engine import CANDIDATE, FOLLOWER, LEADER, Engine
+from replication.raft.log_checks import LogChecks
 from replication.raft.members import Members
 from replication.raft.read_barrier import SHORT_LEASE_S
 from replication.raft.timeouts import ElectionTimeouts
@@ -31,13 +32,16 @@ _NEWER_LOG: Final = "its own log is more up to date"
 
 
 class Election:
-    def __init__(self, parts: ReplicaParts, engine: Engine, members: Members, timeouts: ElectionTimeouts) -> None:
+    def __init__(
+        self, parts: ReplicaParts, engine: Engine, members: Members, timeouts: ElectionTimeouts, checks: LogChecks
+    ) -> None:
         self._parts = parts
         self._journal = parts.journal
         self._engine = engine
         self._events: Events = engine.events
         self._members = members
         self._timeouts = timeouts
+        self._checks = checks
         # The term that the pre-vote in progress proposes, or 0 if there is none.
         self._pre_vote_term = 0
         self._pre_votes: set[str] = set()
@@ -146,6 +150,8 @@ class Election:
         """Count a pre-vote. Return True once a quorum has granted it, so that this replica should campaign."""
         if not self._pre_vote_term == message.term == self._engine.term + 1 or self._engine.role == LEADER:
             return False
+        if not self._checks.accepts_vote(voter, message.committed):
+            return False
         self._pre_votes.add(voter)
         return self._members.is_quorum_with(self._pre_votes)
 
@@ -220,7 +226,7 @@ class Election:
 
     def on_vote_granted(self, voter: str, vote: Message) -> bool:
         """Count a vote. Returns whether the election is won."""
-        if not self.is_current_vote(voter, vote):
+        if not (self.is_current_vote(voter, vote) and self._checks.accepts_vote(voter, vote.committed)):
             return False
         self.votes.add(voter)
         return self._members.is_quorum_with(self.votes)
@@ -270,7 +276,8 @@ class Election:
             # The response must not overtake a vote that is waiting for its sync. The candidate would start a new term
             # and abandon a term that it has already won.
             may_have_voted = self._timeouts.leaderless_terms > 0
-            self._members.send(candidate, Message(Kind.PRE_VOTE_GRANTED, request.term), durable=may_have_voted)
+            grant = Message(Kind.PRE_VOTE_GRANTED, request.term, committed=self._checks.newest_committed())
+            self._members.send(candidate, grant, durable=may_have_voted)
             self._events.record_attempt("pre_vote", f"granted {candidate} its pre-vote")
             return
         self.record_refusal(candidate, request, _NEWER_LOG)
@@ -296,8 +303,8 @@ class Election:
         if not journal.covers_previous_replica and (request.log_term, request.index) < journal.highest_position:
             self.record_refusal(candidate, request, _NEWER_LOG)
         elif self._engine.request_vote(candidate, request.term, request.index, request.log_term):
-            nonce = journal.rebuild_nonce or 0
-            vote = Message(Kind.VOTE_GRANTED, request.term, candidacy=request.candidacy, nonce=nonce)
+            nonce, entry = journal.rebuild_nonce or 0, self._checks.newest_committed()
+            vote = Message(Kind.VOTE_GRANTED, request.term, candidacy=request.candidacy, nonce=nonce, committed=entry)
             self._members.send(candidate, vote, durable=True)
             self._events.record("vote", f"voted for {candidate} in term {request.term}")
         elif request.term < self._engine.term:

@@ -22,7 +22,8 @@ from pysyncobj.version import VERSION
 
 from replication.events import Events
 from replication.group import ReplicaParts
-from replication.log.records import REGULAR, JournalCorrupt
+from replication.invariants import broken
+from replication.log.records import NO_OP, REGULAR, JournalCorrupt
 from replication.messages import LogEntry
 from replication.raft.timeouts import ElectionTimeouts
 from runtime.plurals import counted
@@ -35,16 +36,16 @@ LEADER: Final = 2
 _LEFT_ROLE: Final = {CANDIDATE: "ended its campaign", LEADER: "stepped down"}
 
 
-class RaftInvariantBroken(Exception):
-    """The engine or a peer has violated a guarantee of Raft. The process must stop before it damages data."""
+class UnsupportedEngine(Exception):
+    """The installed pysyncobj is not the build whose private methods this module overrides."""
 
 
 def check_engine(version: str = ENGINE_VERSION, sha256: str = ENGINE_SHA256) -> None:
-    """Raise RaftInvariantBroken unless pysyncobj is exactly the build whose private methods this module overrides."""
+    """Raise UnsupportedEngine unless pysyncobj is exactly the expected build."""
     with open(inspect.getfile(syncobj), "rb") as source:
         digest = hashlib.sha256(source.read()).hexdigest()
     if (VERSION, digest) != (version, sha256):
-        raise RaftInvariantBroken(f"pysyncobj {VERSION} ({digest[:12]}) is not the build that Trizone was tested with")
+        raise UnsupportedEngine(f"pysyncobj {VERSION} ({digest[:12]}) is not the build that Trizone was tested with")
 
 
 class _Clock:
@@ -129,6 +130,8 @@ class Engine(syncobj.SyncObj):
     def __init__(self, parts: ReplicaParts, timeouts: ElectionTimeouts) -> None:
         """Raises JournalCorrupt if the log does not contain the state machine's applied index."""
         journal = self._journal = parts.journal
+        self._group_id = parts.group_id
+        self._self_id = parts.self_id
         self._machine = parts.machine
         self._monotonic = parts.monotonic
         self._timeouts = timeouts
@@ -208,11 +211,14 @@ class Engine(syncobj.SyncObj):
         request = {"type": "request_vote", "term": term, "last_log_index": last_index, "last_log_term": last_term}
         return bool(self._deliver(candidate, request))
 
-    def become_leader(self, how: str) -> None:
-        """Become the leader of the current term, and append the term's no-op entry."""
+    def become_leader(self, how: str, nonce: bytes = b"") -> None:
+        """Become the leader of the current term, and append the term's no-op entry, which ends with `nonce`."""
+        journal = self._journal
+        if journal.is_rebuilding or not journal.covers_previous_replica:
+            raise broken(self._group_id, f"a replica that may lack committed entries won term {self.term}")
         self.events.record("elected", f"became the leader of term {self.term} {how}")
-        _CLOCK.set(self._monotonic())
-        super()._SyncObj__onBecomeLeader()
+        self.role, self.leader_id = LEADER, self._self_id
+        journal.add(NO_OP + nonce, journal.last_index + 1, self.term)
 
     # ------------------------------------------------------------------ a follower's log
     def accept_leader(self, leader: str, term: int, commit_index: int = 0) -> None:
@@ -225,11 +231,14 @@ class Engine(syncobj.SyncObj):
         """Follow `leader`, and replace everything after the entry (`index`, `log_term`) with `entries`."""
         journal = self._journal
         removed, newest = journal.last_index - index, journal.last_term
+        if index < self.commit_index:
+            raise broken(self._group_id, f"{leader} would replace committed entry {index + 1}")
         oldest = journal.term_at(index + 1) if removed > 0 else newest
         append = {"type": "append_entries", "term": term, "commit_index": commit_index, "entries": entries}
         ((_, response),) = self._deliver(leader, append | {"prevLogIdx": index, "prevLogTerm": log_term})
         if not response["success"]:
-            raise RaftInvariantBroken(f"the engine rejected a validated append from {leader}: {response}")
+            raise broken(self._group_id, f"the engine rejected a validated append from {leader}")
+        self._check_last_term()
         if removed > 0:
             lost = counted(removed, "uncommitted entry", "uncommitted entries")
             terms = f"term {newest}" if oldest == newest else f"terms {oldest} to {newest}"
@@ -241,8 +250,19 @@ class Engine(syncobj.SyncObj):
         journal = self._journal
         for command, index, term in entries:
             journal.add(command, index, term)
+        self._check_last_term()
         if commit_index > self.commit_index:
             self.commit_index = min(commit_index, journal.last_index)
+
+    def _check_last_term(self) -> None:
+        if self._journal.last_term > self.term:
+            raise broken(self._group_id, f"an entry of term {self._journal.last_term} arrived in term {self.term}")
+
+    def drop_applied(self, last_index: int) -> None:
+        """Drop the log up to `last_index`, which becomes its base."""
+        if last_index > self.applied_index:
+            raise broken(self._group_id, f"entry {last_index} was to be truncated before it was applied")
+        self._journal.deleteEntriesTo(last_index - self._journal.first_index)
 
     # ------------------------------------------------------------------ commit and apply
     def commit_up_to(self, index: int) -> None:
@@ -256,11 +276,16 @@ class Engine(syncobj.SyncObj):
 
     def skip_to(self, index: int) -> None:
         """Treat everything up to `index` as committed and applied, after the state machine was replaced."""
+        if index < self.commit_index:
+            raise broken(self._group_id, f"a snapshot moves the commit index back from {self.commit_index} to {index}")
         self.commit_index = self.applied_index = index
 
     def apply_committed(self, on_applied: Callable[[int, object], None] | None = None, blocked: int = 0) -> None:
         """Apply the committed entries in order, except the last `blocked`. `on_applied` gets each index and result."""
-        entries, first = self._journal.entries, self._journal.first_index
+        entries, first, last = self._journal.entries, self._journal.first_index, self._journal.last_index
+        if not first <= self.applied_index <= self.commit_index <= last:
+            indexes = f"first {first}, applied {self.applied_index}, commit {self.commit_index}, last {last}"
+            raise broken(self._group_id, f"the log's indexes are out of order: {indexes}")
         for position in range(self.applied_index + 1 - first, self.commit_index - blocked + 1 - first):
             command, index, _ = entries[position]
             result: object = None

@@ -2,18 +2,21 @@
 
 Invariants: an acknowledgement carries its term, and is sent only after the entries are synced. A replica that is being
 rebuilt sets `is_rebuilding` in every response to an append, and confirms no leader. When the rebuild ends, the replica
-records a vote for its current leader.
+records a vote for its current leader. A replica that the leader contradicts changes nothing in its log, and serves no
+reads (replication.raft.log_checks).
 """
 
 from __future__ import annotations
 
 from replication.group import ReplicaParts
+from replication.invariants import broken
 from replication.log.journal import MEMBERSHIP
 from replication.messages import Kind, LogEntry, Message
 from replication.raft.append_guard import AppendAction, check_append
 from replication.raft.delayed_commits import DelayedCommits
 from replication.raft.election import Election
-from replication.raft.engine import LEADER, Engine, RaftInvariantBroken
+from replication.raft.engine import Engine
+from replication.raft.log_checks import LogChecks
 from replication.raft.members import Members
 from replication.raft.rebuild import Grant, Rebuild
 from replication.raft.snapshot import SnapshotReceiver
@@ -24,12 +27,21 @@ log = get_logger()
 
 
 class Follower:
-    def __init__(self, parts: ReplicaParts, engine: Engine, members: Members, election: Election) -> None:
+    def __init__(
+        self, parts: ReplicaParts, engine: Engine, members: Members, election: Election, checks: LogChecks
+    ) -> None:
         self._parts = parts
         self._journal = parts.journal
         self._engine = engine
         self._members = members
         self._election = election
+        self._checks = checks
+        # The last term in which this log was found to match the leader's.
+        self.matched_term = 0
+        # Whether a leader has contradicted a committed entry, and no leader has confirmed this log since.
+        self.has_conflict = False
+        # Whether a quorum contradicts this log. The replica then ignores all messages, until its host replaces it.
+        self.has_diverged = False
         # Whether routers read from this replica. If so, the leader sends it entries and commits without delay.
         self.serves_reads = False
         self.delayed_commits = DelayedCommits()
@@ -56,8 +68,10 @@ class Follower:
     def _is_stale(self, leader: str, term: int, sent_at: float) -> bool:
         """Reject a message from the leader of an earlier term, and return whether it was rejected."""
         engine = self._engine
-        if engine.role == LEADER and term == engine.term:
-            raise RaftInvariantBroken(f"group {self._parts.group_id}: {leader} is a second leader in term {term}")
+        if term == engine.term and engine.leader_id not in (None, leader):
+            # Voters have silently lost their votes. A new term deposes both leaders.
+            log.error("two_leaders", partition=self._parts.group_id, term=term, leaders=[engine.leader_id, leader])
+            engine.step_down(term + 1, f"{leader} was a second leader of term {term}")
         if term < engine.term:
             self._members.send(leader, Message(Kind.STALE_TERM, engine.term, sent_at=sent_at), durable=True)
         return term < engine.term
@@ -83,13 +97,13 @@ class Follower:
     def _has_entry(self, leader: str, message: Message) -> bool:
         """Whether `message` is from the current leader, and the log has the entry that it refers to."""
         journal, index = self._journal, message.index
-        if not self._engine.follows(leader, message.term) or self.snapshot.is_active:
+        if not self._engine.follows(leader, message.term) or self.snapshot.is_active or self.has_conflict:
             return False
-        return journal.first_index <= index <= journal.last_index and journal.term_at(index) == message.log_term
+        return journal.has(index, message.log_term, message.log_checksum)
 
     def _continues_log(self, leader: str, term: int, index: int, log_term: int) -> bool:
         """Whether an append is from the current leader and starts at the end of the log, so that it cannot conflict."""
-        is_at_end = self._journal.ends_with(index, log_term)
+        is_at_end = self._journal.ends_with(index, log_term) and not self.has_conflict
         return is_at_end and self._engine.follows(leader, term) and not self.snapshot.is_active
 
     def _append(self, leader: str, message: Message) -> None:
@@ -99,16 +113,17 @@ class Follower:
             engine.accept_leader(leader, term)
             self._reject(leader, message, durable=True)
             return
-        if message.entries and self._continues_log(leader, term, message.index, message.log_term):
-            engine.append_to_end(message.entries, message.commit_index, now)
+        index, log_term, entries, checksum = message.index, message.log_term, message.entries, message.log_checksum
+        if entries and not checksum and self._continues_log(leader, term, index, log_term):
+            engine.append_to_end(entries, message.commit_index, now)
         else:
             action, index, log_term, retry_index, entries = check_append(
-                self._journal.entries, engine.commit_index, message.index, message.log_term, message.entries
+                self._journal.entries, engine.commit_index, index, log_term, entries, checksum
             )
             if action is AppendAction.CONFLICT:
-                raise RaftInvariantBroken(
-                    f"group {self._parts.group_id}: leader {leader} contradicts committed entry {index}"
-                )
+                engine.accept_leader(leader, term)
+                self._report_conflict(leader, index)
+                return
             if action is AppendAction.REJECT:
                 engine.accept_leader(leader, term)
                 self._reject(leader, message, index=index, retry_index=retry_index, durable=True)
@@ -160,6 +175,9 @@ class Follower:
         term, is_rebuilding = self._engine.term, self._journal.is_rebuilding
         if is_rebuilding:
             self._rebuild.matched(term, index)
+        if self.matched_term != term:
+            self.matched_term, self.has_conflict = term, False
+            self._checks.note_agreement(leader)
         response = Message(
             Kind.APPEND_OK,
             term,
@@ -167,6 +185,8 @@ class Follower:
             sent_at=sent_at,
             serves_reads=self.serves_reads,
             is_rebuilding=is_rebuilding,
+            # This replica may have acknowledged committed entries without comparing them, so the leader must.
+            committed=self._checks.describe(index) if index <= self._engine.commit_index else None,
         )
         self._members.send(leader, response, durable=True)
         return response
@@ -182,6 +202,26 @@ class Follower:
             is_rebuilding=self._journal.is_rebuilding,
         )
         self._members.send(leader, response, durable=durable)
+
+    # ------------------------------------------------------------------ divergence
+    def _report_conflict(self, leader: str, index: int) -> None:
+        """Report a committed entry that the leader contradicts. Only a quorum can decide which of the two is right."""
+        if not self.has_conflict:
+            log.error("log_conflict", partition=self._parts.group_id, leader=leader, index=index)
+        self.matched_term, self.has_conflict = 0, True
+        self._checks.note_conflict(leader, index)
+        response = Message(Kind.APPEND_REJECTED, self._engine.term, committed=self._checks.describe(index))
+        self._members.send(leader, response, durable=True)
+
+    def on_diverged(self, leader: str, message: Message) -> None:
+        """Stop taking part in the group, unless the message is about an entry that this replica no longer has."""
+        journal, entry = self._journal, message.committed
+        if entry is None or not self._engine.follows(leader, message.term):
+            return
+        if journal.has(entry.index, entry.term, entry.checksum) and entry.index <= self._engine.commit_index:
+            self.has_diverged = True
+            journal.set_rebuild_mark(self._parts.randomness.getrandbits(64))
+            journal.record_loss(message.missing_since_ms)
 
     # ------------------------------------------------------------------ delayed commits
     def _delay_commits_after(self, index: int) -> None:
@@ -219,7 +259,7 @@ class Follower:
         self._snapshot_response = leader, response
         if installer is not None:
             if chunk.membership is None:
-                raise RaftInvariantBroken(f"group {self._parts.group_id}: the snapshot from {leader} has no membership")
+                raise broken(self._parts.group_id, f"the snapshot from {leader} has no membership")
             installer.commit(chunk.index)
             engine.events.record("snapshot", f"installed a snapshot from {leader}, up to entry {chunk.index:,}")
             self._journal.reset(chunk.index, chunk.log_term, chunk.membership)

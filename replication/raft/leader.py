@@ -13,9 +13,10 @@ import math
 from replication.group import ProposalCallback, ReadCallback, ReplicaParts
 from replication.log.journal import MEMBERSHIP_TYPE
 from replication.membership import ChangeKind, Membership, MembershipChange, Refusal, to_entry
-from replication.messages import Kind, Message
+from replication.messages import CommittedEntry, Kind, Message
 from replication.outcomes import ProposalOutcome
 from replication.raft.engine import Engine
+from replication.raft.log_checks import LogChecks
 from replication.raft.members import Members
 from replication.raft.progress import Progress
 from replication.raft.read_barrier import SHORT_LEASE_S, ReadBarriers, lease_end
@@ -32,6 +33,7 @@ class Leader:
         parts: ReplicaParts,
         engine: Engine,
         members: Members,
+        checks: LogChecks,
         rebuilding_electors: dict[str, int],
         last_rounds: tuple[int, int],
     ) -> None:
@@ -40,7 +42,8 @@ class Leader:
         self._journal = parts.journal
         self._engine = engine
         self._members = members
-        self.replicator = Replicator(parts, engine, members)
+        self._checks = checks
+        self.replicator = Replicator(parts, engine, members, checks)
         self._proposals: dict[int, ProposalCallback] = {}
         self._reads = ReadBarriers(last_rounds[0])
         self._read_retry_at = math.inf
@@ -48,6 +51,8 @@ class Leader:
         # After a recovery: the voters that elected this leader and are still being rebuilt, with their nonces. They
         # count for check-quorum. Otherwise the leader would step down before any majority is intact again.
         self._rebuilding_electors = rebuilding_electors
+        # The entry of each diverged follower that has been reported, so that it is reported only once.
+        self._diverged: dict[str, CommittedEntry] = {}
         self.has_offered_transfer = False
         # The voters that have confirmed that they could win an election (`check_transfer`).
         self.electable: set[str] = set()
@@ -108,17 +113,44 @@ class Leader:
             self._on_rebuild_check_ok(peer, message.check_round)
 
     def _on_append_response(self, progress: Progress, response: Message, now: float) -> None:
-        if response.is_rebuilding:
+        committed, is_accepted = response.committed, response.kind is Kind.APPEND_OK
+        if committed is not None and self._checks.lacks(committed):
+            self._on_conflict(progress, committed)
+            return
+        if response.is_rebuilding or not (is_accepted or progress.is_trusted):
             self.replicator.distrust(progress)
             progress.responded(now, is_contact=progress.peer in self._rebuilding_electors)
         else:
             progress.responded(now, echoed_sent_at=response.sent_at)
-        if response.kind is Kind.APPEND_REJECTED:
+        if not is_accepted:
             self.replicator.rejected(progress, response.index, response.retry_index, now)
             return
         if not (response.is_rebuilding or progress.is_trusted):
             self._on_rebuild_finished(progress)
         self.replicator.accepted(progress, response.index, now, serves_reads=response.serves_reads)
+
+    def _on_conflict(self, progress: Progress, committed: CommittedEntry) -> None:
+        """Stop counting a follower that has committed an entry which this log lacks, and have it rebuilt.
+
+        That needs a quorum of the other replicas that match this log. Otherwise this leader may be the one that has
+        diverged, and it soon steps down.
+        """
+        peer, replicator, group_id = progress.peer, self.replicator, self._parts.group_id
+        self._checks.note_conflict(peer, committed.index)
+        replicator.distrust(progress)
+        if not self.is_ready or replicator.quorum_index() < self._engine.commit_index:
+            return
+        if not replicator.has_quorum(self._parts.settings.election_timeout_min_s):
+            return
+        since_ms = self._checks.missing_since_ms(committed)
+        if self._diverged.get(peer) != committed:
+            self._diverged[peer] = committed
+            log.error("follower_diverged", partition=group_id, replica=peer, index=committed.index, since_ms=since_ms)
+            self._journal.record_loss(since_ms)
+            self._parts.host.follower_diverged(group_id)
+        self._members.send(
+            peer, Message(Kind.DIVERGED, self._engine.term, committed=committed, missing_since_ms=since_ms)
+        )
 
     def on_shared_acknowledgement(self, peer: str, term: int, index: int, sent_at: float, serves_reads: bool) -> bool:
         """The fast path for one record of an APPENDS_OK. Returns False, with no effect, if it cannot be used."""
@@ -341,6 +373,7 @@ class Leader:
     def _on_rebuild_finished(self, progress: Progress) -> None:
         peer = progress.peer
         progress.trust()
+        self._checks.note_agreement(peer)
         # If the peer loses its disk again, its vote in the recovery proves nothing about the new rebuild.
         self._rebuilding_electors.pop(peer, None)
         self._rebuilds.drop(peer)

@@ -106,7 +106,13 @@ class Progress:
 
     # ------------------------------------------------------------------ sending
     def next_append(
-        self, log: Sequence[LogEntry], term: int, commit_index: int, now: float, settings: ReplicationSettings
+        self,
+        log: Sequence[LogEntry],
+        term: int,
+        commit_index: int,
+        now: float,
+        settings: ReplicationSettings,
+        log_checksum: int = 0,
     ) -> Message | None:
         """Return the next append or probe, and record it as sent. Returns None if there is none or the window is full.
 
@@ -135,6 +141,7 @@ class Progress:
             commit_index=commit_index,
             sent_at=now,
             entries=log[start:stop],
+            log_checksum=log_checksum,
         )
 
     def entries_sent(self, last_index: int, size_bytes: int, commit_index: int, now: float) -> None:

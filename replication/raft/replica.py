@@ -4,6 +4,7 @@ The node creates it and calls it on its event loop. Each part owns its fields, a
 
 - `engine`: the term, vote, role, commit index and applied index
 - `members`: the membership in effect, and the links to the other members
+- `checks`: the comparison of committed entries with other replicas
 - `election` and `recovery`: ordinary elections, and the election by all voters after quorum loss
 - `follower`: appends, incoming snapshots and the rebuild after a lost disk
 - `leader`: everything that a leader needs. It is None unless this replica leads.
@@ -24,6 +25,7 @@ from replication.raft.election import Election
 from replication.raft.engine import CANDIDATE, FOLLOWER, LEADER, Engine
 from replication.raft.follower import Follower
 from replication.raft.leader import Leader
+from replication.raft.log_checks import LogChecks
 from replication.raft.members import Members
 from replication.raft.progress import NEARLY_CAUGHT_UP_ENTRIES, Progress
 from replication.raft.recovery import Recovery
@@ -48,9 +50,10 @@ class RaftReplica:
         self.timeouts = timeouts = ElectionTimeouts(parts)
         self.engine = engine = Engine(parts, timeouts)
         self.members = members = Members(parts, engine, timeouts)
-        self.election = election = Election(parts, engine, members, timeouts)
+        self.checks = checks = LogChecks(parts, engine)
+        self.election = election = Election(parts, engine, members, timeouts, checks)
         self.recovery = Recovery(parts, engine, members, election)
-        self.follower = Follower(parts, engine, members, election)
+        self.follower = Follower(parts, engine, members, election, checks)
         self.leader: Leader | None = None
         self._last_rounds = (0, 0)
         # The leader, term and role that the host was last notified of.
@@ -106,6 +109,11 @@ class RaftReplica:
     @property
     def is_ready_leader(self) -> bool:
         return self.leader is not None and self.leader.is_ready
+
+    @property
+    def is_confirmed(self) -> bool:
+        """Whether this replica is a ready leader, or its log is known to match that of its current leader."""
+        return self.is_ready_leader or (self.leader_id is not None and self.follower.matched_term == self.term)
 
     def status(self) -> GroupStatus:
         role = _ROLE_NAMES[self.engine.role] if self.members.is_voter else "learner"
@@ -308,11 +316,11 @@ class RaftReplica:
             absent=absent,
             present=present,
         )
-        journal.deleteEntriesTo(count)
+        self.engine.drop_applied(journal.first_index + count)
 
     def drop_entries(self, last_index: int) -> None:
         """Drop the applied entries up to `last_index`, however short the log is. Followers may then need a snapshot."""
-        self.journal.deleteEntriesTo(min(last_index, self.applied_index) - self.journal.first_index)
+        self.engine.drop_applied(min(last_index, self.applied_index))
 
     # ------------------------------------------------------------------ changes of role
     def _start_pre_vote(self, now: float) -> None:
@@ -352,8 +360,8 @@ class RaftReplica:
         self.follower.release_commits(math.inf)
         self.follower.snapshot.abort()
         rebuilding_electors = self.recovery.complete() if self.recovery.is_unanimous_campaign else {}
-        self.engine.become_leader(how)
-        self.leader = Leader(self.parts, self.engine, self.members, rebuilding_electors, self._last_rounds)
+        self.engine.become_leader(how, self.election.candidacy.to_bytes(8, "little") if self.checks.is_enabled else b"")
+        self.leader = Leader(self.parts, self.engine, self.members, self.checks, rebuilding_electors, self._last_rounds)
         self.leader.replicator.send_heartbeats()
 
     def _step_down(self, term: int, reason: str) -> None:
@@ -408,7 +416,7 @@ class RaftReplica:
     def receive(self, sender: str, message: Message) -> None:
         """Dispatch one message from another replica of this group."""
         kind = message.kind
-        if kind in RESPONSES and sender not in self.members.peers:
+        if (kind in RESPONSES and sender not in self.members.peers) or self.follower.has_diverged:
             return
         if kind in _FROM_LEADER:
             self.follower.on_append(sender, message)
@@ -427,6 +435,8 @@ class RaftReplica:
             self.follower.on_rebuild_check(sender, message)
         elif kind is Kind.REBUILD_GRANTED:
             self.follower.on_rebuild_granted(sender, message)
+        elif kind is Kind.DIVERGED:
+            self.follower.on_diverged(sender, message)
         elif kind is Kind.NOT_A_MEMBER:
             self.members.on_not_a_member(message)
         elif kind is Kind.MEMBER_QUERY:

@@ -10,9 +10,11 @@ import math
 from typing import Final
 
 from replication.group import ReplicaParts, ShareAppend
+from replication.invariants import broken
 from replication.log.journal import MEMBERSHIP
 from replication.messages import SHARED_APPEND, Kind, Message
 from replication.raft.engine import Engine
+from replication.raft.log_checks import LogChecks
 from replication.raft.members import Members
 from replication.raft.progress import Progress, appends_replace_heartbeat, period_start
 from replication.raft.snapshot import SnapshotSenders
@@ -26,12 +28,13 @@ SHARED_ENTRY_BYTES_MAX: Final = 64 * 1024
 
 
 class Replicator:
-    def __init__(self, parts: ReplicaParts, engine: Engine, members: Members) -> None:
+    def __init__(self, parts: ReplicaParts, engine: Engine, members: Members, checks: LogChecks) -> None:
         """The log must end with the no-op entry of the new term."""
         self._parts = parts
         self._journal = parts.journal
         self._engine = engine
         self._members = members
+        self._checks = checks
         # Once this entry is applied, the state contains everything that earlier terms committed.
         self.noop_index = parts.journal.last_index
         self.followers: dict[str, Progress] = {}
@@ -112,6 +115,8 @@ class Replicator:
 
     # ------------------------------------------------------------------ acknowledgements
     def accepted(self, progress: Progress, index: int, now: float, *, serves_reads: bool) -> None:
+        if index > self._journal.last_index:
+            raise broken(self._parts.group_id, f"{progress.peer} acknowledged entry {index}, which was never sent")
         progress.accepted(index, serves_reads=serves_reads)
         self.snapshots.drop(progress.peer)
         if progress.update_match(self._journal.durable_index):
@@ -199,11 +204,18 @@ class Replicator:
                 self._parts.host.wake(self._parts.group_id)
             return
         settings, has_sent = self._parts.settings, False
-        while append := progress.next_append(journal.entries, engine.term, engine.commit_index, now, settings):
+        # Once a probe has matched, every later append continues this leader's log, and needs no checksum.
+        checksum = self._checksum_at(progress.next_index - 1) if progress.is_probing else 0
+        while append := progress.next_append(
+            journal.entries, engine.term, engine.commit_index, now, settings, checksum
+        ):
             members.send(peer, append)
             has_sent = True
         if is_heartbeat and not has_sent:
             self._send_empty_append(progress, progress.next_index - 1, sent_at=now)
+
+    def _checksum_at(self, index: int) -> int:
+        return self._journal.checksum_at(index) if self._checks.is_enabled else 0
 
     def _send_empty_append(
         self, progress: Progress, index: int, *, sent_at: float = 0.0, is_commit_only: bool = False
@@ -217,6 +229,7 @@ class Replicator:
             commit_index=self._engine.commit_index,
             sent_at=sent_at,
             is_commit_only=is_commit_only,
+            log_checksum=0 if is_commit_only else self._checksum_at(index),
         )
         self._members.send(progress.peer, append)
 

@@ -25,6 +25,8 @@ _CLOCK_MONOTONIC: Final = 1
 _TFD_NONBLOCK_CLOEXEC: Final = 0o4000 | 0o2000000
 _TIME_ERROR: Final = 5
 _TIMEX_BYTES_MAX: Final = 512
+_BOOT_ID_FILE: Final = Path("/proc/sys/kernel/random/boot_id")
+_UUID_BYTES_MAX: Final = 64
 
 
 def call_glibc(name: str, *arguments: object) -> int | None:
@@ -38,8 +40,23 @@ def machine_name() -> str:
     if USES_LINUX:
         with suppress(OSError):
             # Containers on one host have different host names, but the same kernel.
-            return Path("/proc/sys/kernel/random/boot_id").read_text()
+            return _BOOT_ID_FILE.read_text()
     return socket.gethostname()
+
+
+def boot_id() -> str:
+    """Return a string that changes whenever the operating system starts."""
+    with suppress(OSError):
+        return _BOOT_ID_FILE.read_text().strip()
+    text = ctypes.create_string_buffer(_UUID_BYTES_MAX)
+    size = ctypes.c_size_t(len(text))
+    sysctl = getattr(ctypes.CDLL(None), "sysctlbyname", None)
+    if sysctl is not None and sysctl(b"kern.bootsessionuuid", text, ctypes.byref(size), None, ctypes.c_size_t(0)) == 0:
+        return text.value.decode()
+    # The last resort, because setting the clock changes it too. Importing psutil would slow down every start.
+    import psutil
+
+    return str(round(psutil.boot_time()))
 
 
 def is_clock_synchronised() -> bool | None:

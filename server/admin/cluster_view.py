@@ -14,6 +14,7 @@ from typing import Any
 from server.admin import limits
 from topology.status.health import leader_of, most_current_replica, role_of
 from topology.status.problems import Problem
+from topology.status.recovery import loss_time
 from wire import data_pb2 as pb
 
 UP, SILENT, DOWN = "up", "silent", "down"
@@ -121,7 +122,11 @@ def storage_problems(nodes: Sequence[pb.NodeStatus], time_text: Callable[[int], 
         name = f"partition {replica.partition}"
         if since_ms := replica.missing_since_ms:
             found.append(
-                Problem("loss", f"{name} may have lost writes", f"writes since {time_text(since_ms)} are affected")
+                Problem(
+                    "loss",
+                    f"{name} may have lost writes",
+                    f"writes since {loss_time(since_ms, time_text)} are affected",
+                )
             )
         if replica.role == "leader" and 0 < replica.history_bytes_max <= replica.history_bytes:
             found.append(Problem("records", f"the stream records of {name} have reached their size limit"))

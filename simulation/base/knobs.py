@@ -46,6 +46,8 @@ class Fault(enum.Enum):
     MOVE = "move"  # an operator moves the replicas of a partition to other machines of their zones
     LOST_DISK = "lost_disk"  # the machine restarts with an empty disk and is rebuilt
     FORGETFUL_DISKS = "forgetful_disks"  # some disks lose synced writes, and one may be lost as well
+    POWER_CUT = "power_cut"  # core runs only: machines lose their unsynced writes under `durability: os`
+    SILENT_LOSS = "silent_loss"  # core runs only: all disks lose synced writes, and no node can tell
     LOST_MACHINE = "lost_machine"  # core runs only; other kinds of run use NodeChange.LOSE
     EMPTIED_FOUNDERS = "emptied_founders"  # two founders run on empty directories for a while, without --rebuild
     LOW_SPACE = "low_space"  # enough free space for client writes, but not for background jobs
@@ -185,6 +187,8 @@ class Knobs:
     disk_bytes: int = 1 << 40
     # Whether disks and machines fail independently, so that groups may lose writes or stop permanently.
     may_lose: bool = False
+    # False for `durability: os`.
+    is_durable: bool = True
     cache_misses: CacheMisses | None = None
     # One of AIMS, or empty.
     aimed_at: str = ""

@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
+from node.hosting.host import NodeHost
 from replication.log.records import FIRST_POSITION
 from replication.raft.replica import RaftReplica
 from topology.placement.assignment import CATALOG_PARTITION, REPLICAS
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
 class _Event:
     def __init__(self, process: Process, fields: Mapping[str, Any]) -> None:
         self.process = process
-        self.host = process.host
+        self.host: NodeHost = process.host
         self.fields = fields
 
     def __getitem__(self, name: str) -> Any:
@@ -83,9 +84,14 @@ _BY_EVENT: dict[str, dict[str, Callable[[_Event], object] | None]] = {
     "writes_may_be_missing": {
         "a recovery by all voters": None,
         "a recovery of the catalog": lambda event: event["partition"] == CATALOG_PARTITION,
+        "a recovery after a power cut without syncs": lambda event: not event.host.settings.durable,
         "a recovery of a child": lambda event: event.is_child,
         "a recovery during a move": lambda event: len(event.group.membership.members) != REPLICAS,
         "a recovery after a move": lambda event: event.group.recovery.known_membership.index > 1,
+    },
+    "replica_set_aside": {
+        "a diverged replica": None,
+        "a diverged replica of the catalog": lambda event: event["partition"] == CATALOG_PARTITION,
     },
     "store_rewritten": {"a store rewritten with a new key": None},
     "snapshot_chunk": {

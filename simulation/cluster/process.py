@@ -27,6 +27,7 @@ from node.machine.state import PartitionState
 from node.membership.founding import FirstDirectories, identify_directory
 from node.process.grpc_service import transfer_all
 from node.sessions.router import RouterSession
+from node.storage.boots import has_lost_power, record_boot
 from node.storage.errors import StoreError
 from node.storage.identity import DataMismatch, claim, identity_in
 from node.storage.recent_loads import KEPT_MS, RecentLoads
@@ -102,7 +103,7 @@ class Process(Incarnation):
                 partitions=dict(machine.placement),
                 replication=machine.knobs.replication,
                 proposals_in_flight_max=machine.knobs.proposals_in_flight_max,
-                durable=True,
+                durable=machine.knobs.is_durable,
                 busy_arrivals=machine.knobs.busy_arrivals,
                 replica_delay_ms=machine.knobs.replica_delay_ms,
                 index_wait_ms=machine.knobs.index_wait_ms,
@@ -120,6 +121,7 @@ class Process(Incarnation):
             randomness=random.Random(self._randomness.random()),
             metrics=machine.metrics,
             stop_process=self._stop,
+            keep_copy=lambda: f"{self.node_id}.damaged",
         )
         self.directories = FirstDirectories(self.node_id, machine.founders, self.store, self._stop)
         self.host.space.gauge = Gauge(self.node_id, lambda: machine.free_bytes, total_bytes=lambda: machine.disk_bytes)
@@ -170,7 +172,7 @@ class Process(Incarnation):
             if self.host.directory.is_removed:
                 self.machine.retire()
             else:
-                self.machine.crash(power_loss=False)
+                self.machine.stop_cleanly()
 
         self.loop.create_task(drain(), name="drain")
 
@@ -207,6 +209,10 @@ class Process(Incarnation):
     def _turn(self, callback: Callable[[], None]) -> None:
         turns_before = self.machine.metrics.turns
         callback()
+        if self.is_alive and not self.machine.knobs.is_durable:
+            # The operating system has the writes, which `SimulatedStore.as_of` can still take away.
+            self.machine.store.sync_first(self.machine.store.unsynced_batches)
+            self.machine.checks.majorities.synced(self.node_id, log_ends(self.host.replicas.groups))
         # Check only after real turns. Range reads also run here, possibly before a snapshot install is written.
         if self.is_alive and self.machine.metrics.turns != turns_before:
             self.machine.checks.turn_ended(self)
@@ -305,7 +311,7 @@ class Machine:
         # When the latest slow or hung disk operation ends.
         self.stalled_until = -math.inf
         self.slow_sync_s = SLOW_SYNC_S
-        self.crashes = 0
+        self.crashes = self._boots = 0
         self.on_start: list[Callable[[Process], None]] = []
         self.on_crash: list[Callable[[Process], None]] = []
         self.on_retired: Callable[[], object] = lambda: None
@@ -334,10 +340,15 @@ class Machine:
     def _claim(self, store: SimulatedStore, **nonce: int) -> SimulatedStore:
         """Claim the store for this node, as node.process.wiring does at startup. Succeeds even on a full disk."""
         is_new, is_full, store.is_full = identity_in(store) is None, store.is_full, False
+        boot_id = f"{self.node_id} boot {self._boots}"
+        is_cut, store.is_short_of_sync_mark = store.is_short_of_sync_mark, False
+        if has_lost_power(store, boot_id) or is_cut:
+            nonce["cut_nonce"] = self._randomness.getrandbits(64)
         claim(store, node_id=self.node_id, cluster_id=CLUSTER_ID, partitions=dict(self.placement), **nonce)
+        record_boot(store, None if self.knobs.is_durable else boot_id)
         if self.node_id in self.founders:
             identify_directory(store, self.node_id, self._randomness.getrandbits(63), is_new=is_new)
-        if is_new:
+        if is_new or not self.knobs.is_durable:
             store.flush()
         store.is_full = is_full
         return store
@@ -369,6 +380,13 @@ class Machine:
         )
         self.world.at(seconds, self.start)
 
+    def stop_cleanly(self) -> None:
+        """End the process as on SIGTERM, and restart it after a delay."""
+        self.crash(power_loss=False)
+        if not (self.knobs.is_durable or self.store.is_full):
+            record_boot(self.store, None)
+            self.store.flush()
+
     def retire(self) -> None:
         """Switch the machine off permanently."""
         self.crash(power_loss=True)
@@ -386,8 +404,17 @@ class Machine:
         return self._claim(SimulatedStore(self.world), rebuild_nonce=self._randomness.getrandbits(64))
 
     def cut_store(self, moment: float) -> SimulatedStore:
-        """Return the store as of an earlier `moment`, with the marks that a node sets when it detects lost writes."""
-        return self._claim(self.store.as_of(moment), cut_nonce=self._randomness.getrandbits(64))
+        """Return the store as of an earlier `moment`, after its node has found the file SYNCED ahead of the log."""
+        store = self.store.as_of(moment)
+        store.is_short_of_sync_mark = True
+        return self._claim(store)
+
+    def reboot(self, moment: float) -> SimulatedStore:
+        """Start a new boot, and return the store as of an earlier `moment`, after its node has opened it."""
+        self._boots += 1
+        store = self.store.as_of(moment)
+        # A node that had stopped cleanly must not record the new boot before it runs.
+        return self._claim(store) if has_lost_power(store, "") else store
 
     def continue_with(self, store: SimulatedStore, restart_after_s: float | None, *, is_replaced: bool) -> None:
         """Kill the process, and restart it with a store that has lost data."""

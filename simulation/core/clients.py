@@ -125,8 +125,18 @@ class CoreClients:
             "{} {}: {} {}", call.action.value, call.key, status, call.value or call.observed, key=call.key
         )
 
+    def _check_later_writes(self, doubtful: dict[str, float]) -> None:
+        """Check that no value from before a disk failure replaces one that was acknowledged after it."""
+        acknowledged = [call for call in self._calls.values() if call.value not in (None, *doubtful)]
+        for read in (call for call in self._calls.values() if call.observed in doubtful):
+            failed_at = doubtful[read.observed or ""]
+            for put in acknowledged:
+                if put.key == read.key and failed_at < put.invoked_at and put.returned_at < read.invoked_at:
+                    raise self._world.violation(f"key {read.key}: {read.observed} has replaced the later {put.value}")
+
     def check(self) -> None:
-        doubtful = {value.decode() for value in self._cluster.checks.forgettable_values}
+        doubtful = {value.decode(): at for value, at in self._cluster.checks.forgettable_values.items()}
+        self._check_later_writes(doubtful)
         calls = [call for call in self._calls.values() if (call.value or call.observed) not in doubtful]
         for key in KEYS:
             linearizability = check_linearizability(

@@ -13,6 +13,8 @@ FAULTS_S = 5.0
 _MAY_LOSE_PROBABILITY = 0.2
 _PARTIAL_LOSS_PROBABILITY = 0.1
 _ENCRYPTION_PROBABILITY = 0.1
+_POWER_CUT_PROBABILITY = 0.12
+_SILENT_LOSS_PROBABILITY = 0.08
 # Pairs of (machines, partitions). Three machines are cheapest, but leave no spare node to move a replica to.
 _SHAPES = ((3, 1), (4, 1), (4, 1), (4, 1), (4, 2), (5, 1), (5, 3))
 _DISK_FAULTS = (Fault.FORGETFUL_DISKS, Fault.FORGETFUL_DISKS, Fault.LOST_DISK, Fault.LOST_MACHINE)
@@ -62,6 +64,18 @@ def draw_core_knobs(rng: random.Random, splits: bool | None) -> Knobs:
     if splits is False:
         return knobs
     return replace(knobs, splits=rng.randint(1, 2), automatic_split_bytes=rng.choice((0, 0, 0, 1000)))
+
+
+def with_power_cuts(knobs: Knobs, rng: random.Random) -> Knobs:
+    """In some runs, replace the faults of disks with one of the two in simulation.faults.power_cuts."""
+    chance = rng.random()
+    faults = tuple(fault for fault in knobs.faults if fault not in (*_DISK_FAULTS, Fault.EMPTIED_FOUNDERS))
+    if chance < _POWER_CUT_PROBABILITY:
+        faults = tuple(fault for fault in faults if fault not in (Fault.POWER_LOSS, Fault.BLACKOUT))
+        return replace(knobs, faults=(*faults, Fault.POWER_CUT), is_durable=False, may_lose=True)
+    if chance < _POWER_CUT_PROBABILITY + _SILENT_LOSS_PROBABILITY:
+        return replace(knobs, faults=(*faults, *[Fault.SILENT_LOSS] * 2), may_lose=True)
+    return knobs
 
 
 def _with_partial_loss(knobs: Knobs) -> Knobs:

@@ -5,6 +5,7 @@ Invariant: after the faults, every group serves again unless docs/decisions/0012
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from functools import partial
 from itertools import product
 
@@ -15,7 +16,7 @@ from simulation.base.world import World
 from simulation.cluster.assembly import Cluster
 from simulation.core.clients import KEYS, CoreClients
 from simulation.core.key_changes import encrypt_all
-from simulation.core.plan import draw_core_knobs
+from simulation.core.plan import draw_core_knobs, with_power_cuts
 from simulation.faults.injector import Faults
 from simulation.liveness.majority import check_service
 from simulation.report import Report, new_report
@@ -27,6 +28,7 @@ from topology.base.ring import HASH_BYTES
 from topology.catalog.state_machine import CatalogState
 from topology.placement import splits
 from topology.placement.assignment import CATALOG_PARTITION
+from topology.status.recovery import blocked_partitions
 from wire import catalog_pb2 as pb
 
 _SETUP_BOUND_S = 20.0
@@ -35,6 +37,7 @@ _HEALING_BOUND_S = 60.0
 # A healed majority must serve for this long without a new term. A move retries its leadership transfer sooner.
 _STEADY_S = 2.5
 _POLL_S = 0.1
+_OPERATOR_WAIT_S = 15.0
 _MOVES_MAX = 2
 _LAST_MOVE_PROBABILITY = 0.3
 _LAST_MOVE_BOUND_S = 2.0
@@ -57,7 +60,8 @@ def _with_table(founding: pb.Catalog) -> pb.Catalog:
 class CoreRun:
     def __init__(self, seed: int, trace: Trace | None = None, *, splits: bool | None = None) -> None:
         self.world = world = World(seed, trace)
-        self.knobs = with_cache_misses(draw_core_knobs(world.random_stream("knobs"), splits), seed)
+        knobs = with_power_cuts(draw_core_knobs(world.random_stream("knobs"), splits), world.random_stream("power"))
+        self.knobs = with_cache_misses(knobs, seed)
         self.cluster = Cluster(world, self.knobs)
         self.cluster.founding = _with_table(self.cluster.founding)
         self.faults = Faults(self.cluster)
@@ -84,7 +88,8 @@ class CoreRun:
             # A joint membership is brief, so a lasting fault would rarely begin during one by chance.
             self.faults.operator.move()
             world.run_until(end_s + _LAST_MOVE_BOUND_S, lambda: any(self._pairs()))
-        if (faulty := self.faults.heal_majority()) is not None:
+        # Two replicas with different histories need the third to decide between them.
+        if not cluster.checks.may_diverge and (faulty := self.faults.heal_majority()) is not None:
             if {machine.node_id for machine in faulty} in self._pairs():
                 cluster.checks.situations.add(PAIR_BROKEN)
             serve = partial(self._retry_until_served, actions=(Action.PUT, Action.READ), when="with a majority healed")
@@ -96,10 +101,14 @@ class CoreRun:
         if self._stopped:
             world.trace_event(f"groups that may stay unavailable: {sorted(self._stopped)}")
             cluster.checks.situations.add(GROUP_STOPPED)
+        elif cluster.checks.may_diverge:
+            self._remove_lost_children()
         world.wait_until_resolved(self._pending_work, _HEALING_BOUND_S, _POLL_S)
         self._retry_until_served(_HEALING_BOUND_S, (Action.READ,), "after the faults")
         if not self._stopped:
             cluster.check_for_leftover_data(_HEALING_BOUND_S)
+            if cluster.checks.may_diverge:
+                cluster.checks.check_final_states(one.process for one in cluster.machines.values() if one.process)
         self.clients.check()
 
     def _pairs(self) -> list[set[str]]:
@@ -143,6 +152,10 @@ class CoreRun:
         )
 
     def _retry_failing(self, keys: list[str], actions: tuple[Action, ...], since_s: float, when: str) -> str:
+        if CATALOG_PARTITION in self._stopped:
+            # A recovered partition waits for the catalog.
+            waiting = {self.cluster.checks.ranges.founder_of(group_id) for group_id in self._explained_groups()}
+            keys = [key for key in keys if self.clients.founder_of(key) not in waiting]
         failing = [pair for pair in product(keys, actions) if not self.clients.has_succeeded(*pair, since_s)]
         for key, action in failing:
             self.clients.call(key, action)
@@ -156,12 +169,31 @@ class CoreRun:
         """
         return {self.cluster.checks.ranges.founder_of(group_id) for group_id in self._stopped}
 
+    def _remove_lost_children(self) -> None:
+        """Rebuild each node that has the child of a lost split, as the status advises after a while."""
+        cluster = self.cluster
+        for machine in list(cluster.machines.values()):
+            until_s = self.world.now + _OPERATOR_WAIT_S
+            while cluster.pending_work() and self.world.now < until_s:
+                self.world.run_until(self.world.now + _POLL_S)
+            listed = {partition.id for partition in (cluster.newest_catalog() or pb.Catalog()).partitions}
+            held = machine.process.host.replicas.keys() if machine.process is not None else set[int]()
+            if (held - listed).intersection(self._explained_groups()):
+                machine.lose_disk()
+
+    def _explained_groups(self) -> Collection[int]:
+        """Return the groups for which `trizone status` names the way out of their outage."""
+        processes = [machine.process for machine in self.cluster.machines.values() if machine.process is not None]
+        return blocked_partitions([process.status() for process in processes if process.status is not None], str)
+
     def _pending_work(self) -> str:
         if not self._stopped:
             return self.cluster.pending_work()
         catalog, leaders = self.cluster.newest_catalog() or pb.Catalog(), leaders_of(self.cluster.machines)
-        excused = self._excused_founders()
+        excused, explained = self._excused_founders(), self._explained_groups()
         for partition in catalog.partitions:
+            if partition.id not in leaders and partition.id not in explained:
+                return f"group {partition.id} has no leader, and the status names no way out"
             if self.cluster.checks.ranges.founder_of(partition.id) in excused:
                 continue
             if partition.id not in leaders:

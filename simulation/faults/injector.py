@@ -1,7 +1,6 @@
 """Injects the kinds of fault that the seed chose, at random times.
 
-Every fault except the loss of a machine ends automatically or with `stop`. No fault reorders the messages of a stream,
-or makes a disk lose a synced batch without its node noticing.
+Every fault except the loss of a machine ends automatically or with `stop`. No fault reorders the messages of a stream.
 """
 
 from __future__ import annotations
@@ -21,6 +20,7 @@ from simulation.faults.key_changes import KeyChanges
 from simulation.faults.lost_disks import LostDisks
 from simulation.faults.moves import Operator
 from simulation.faults.node_changes import NodeChanges
+from simulation.faults.power_cuts import PowerCuts
 from simulation.faults.splitter import Splitter
 from simulation.faults.torn import TornTransactions
 from simulation.liveness.majority import choose_faulty_minority, keep_faulty
@@ -35,7 +35,7 @@ LASTING_FAULT_PROBABILITY = 0.3
 # The faults that can be aimed at a specific machine.
 _AIMABLE = (
     *(Fault.KILL, Fault.POWER_LOSS, Fault.PAUSE, Fault.ISOLATE, Fault.SILENCE, Fault.FAILED_SYNC, Fault.FULL_DISK),
-    *(Fault.LOST_DISK, Fault.FORGETFUL_DISKS, Fault.LOST_MACHINE),
+    *(Fault.LOST_DISK, Fault.FORGETFUL_DISKS, Fault.LOST_MACHINE, Fault.POWER_CUT, Fault.SILENT_LOSS),
 )
 
 
@@ -53,6 +53,7 @@ class Faults:
         self._is_stopped = False
         self._lost_disks = LostDisks(cluster.world, cluster.machines, cluster.network, self._randomness, cluster.knobs)
         self._forgetful_disks = ForgetfulDisks(cluster, cluster.world.random_stream("forgetting"))
+        self._power_cuts = PowerCuts(cluster, cluster.world.random_stream("power cuts"))
         self._aimed = AimedFaults(cluster, cluster.world.random_stream("aimed"), self._inject_aimed)
         # The victim of the aimed fault that is being injected.
         self._target: Machine | None = None
@@ -90,6 +91,8 @@ class Faults:
             Fault.ROLLING_RESTART: lambda: self._restart_next(self._randomness.sample(self._nodes, len(self._nodes))),
             Fault.LOST_DISK: self._lose_disk,
             Fault.FORGETFUL_DISKS: self._roll_back_disks,
+            Fault.POWER_CUT: lambda: self._power_cuts.cut(self._victim()),
+            Fault.SILENT_LOSS: self._power_cuts.lose_silently,
             Fault.LOST_MACHINE: lambda: self._lost_disks.lose_machine(self._victim()),
             Fault.EMPTIED_FOUNDERS: self._empty_founders,
             Fault.LOW_SPACE: self._take_space,
@@ -121,7 +124,7 @@ class Faults:
 
     def begin_faults(self) -> None:
         """Start only the faults, without node changes, key changes or splits."""
-        self._forgetful_disks.earliest_s = self._world.now
+        self._forgetful_disks.earliest_s = self._power_cuts.earliest_s = self._world.now
         if self._knobs.faults:
             self._aimed.begin()
             self._schedule_fault()

@@ -78,4 +78,4 @@ class Disk:
     def journal_changed(self, group_id: int) -> None:
         """Do nothing: the store is never synced."""
 
-    wake = leadership_changed = journal_changed
+    wake = leadership_changed = follower_diverged = journal_changed

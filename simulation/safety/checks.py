@@ -10,7 +10,7 @@ import bisect
 import itertools
 import re
 import zlib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -113,9 +113,12 @@ class Checks:
         self.leases = Leases(world, self.hosts, self.clocks)
         self._turns = 0
         self._to_reopen: set[str] = set()
-        # Whether disk failures may have destroyed committed entries, and the workload values in those entries.
+        # Whether disk failures may have destroyed committed entries, and the workload values in those entries,
+        # each with the time of the first failure that may have destroyed it.
         self.may_have_lost = False
-        self.forgettable_values: set[bytes] = set()
+        self.forgettable_values: dict[bytes, float] = {}
+        # Whether replicas may have different histories. Only the clients and the final state are checked then.
+        self.may_diverge = False
         self.situations = Situations()
         self.on_event: list[Callable[[Process, str, Mapping[str, Any]], None]] = [self.situations.event]
         self.on_turn: list[Callable[[Process], None]] = []
@@ -149,7 +152,7 @@ class Checks:
 
     def _vote(self, group_id: int, term: int, voter: str, candidate: str) -> None:
         first, _ = self._votes.setdefault((group_id, term, voter), (candidate, {voter, candidate}))
-        if first != candidate:
+        if first != candidate and not self.may_diverge:
             raise self._world.violation(
                 f"group {group_id}: {voter} voted for {first} and for {candidate} in term {term}"
             )
@@ -179,9 +182,14 @@ class Checks:
         """Allow for the loss of everything stored since `moment`. Groups may then reuse terms and indexes."""
         self.may_have_lost = True
         self.majorities.forget_splits()
-        self.forgettable_values.update(value for value, at in self.committed_at.items() if at >= moment)
+        lost = {value: self._world.now for value, at in self.committed_at.items() if at >= moment}
+        self.forgettable_values = lost | self.forgettable_values
         for records in (self._leaders, self._votes, self._committed, self._applied, self._states, self._memberships):
             records.clear()
+
+    def allow_divergence(self) -> None:
+        self.may_diverge = True
+        self.majorities.newest.clear()
 
     def disk_failed(self, node_id: str) -> None:
         """Record a disk's data loss. A vote that elected nobody is void once voter and candidate have lost it."""
@@ -222,7 +230,7 @@ class Checks:
             return
         agreed = self._applied.get((group_id, index))
         # A recovery may apply a stale entry at an index whose committed entry all voters have lost.
-        if agreed is None or (self.may_have_lost and agreed[0] != checksum[0]):
+        if agreed is None or self.may_diverge or (self.may_have_lost and agreed[0] != checksum[0]):
             self._applied[group_id, index] = checksum
             entry = log_pb2.LogEntry.FromString(payload)
             if self.may_have_lost:
@@ -251,10 +259,11 @@ class Checks:
 
     def turn_ended(self, process: Process) -> None:
         node_id, host, store = process.node_id, process.host, process.machine.store
-        if self._check_replicas(node_id, host, store) or node_id in self._to_reopen:
-            self.majorities.check_copies(node_id, host.replicas.groups)
-        if host.settings.replication.read_lease or host.settings.replication.short_lease:
-            self.leases.turn_ended(node_id, host)
+        if not self.may_diverge:
+            if self._check_replicas(node_id, host, store) or node_id in self._to_reopen:
+                self.majorities.check_copies(node_id, host.replicas.groups)
+            if host.settings.replication.read_lease or host.settings.replication.short_lease:
+                self.leases.turn_ended(node_id, host)
         self._turns += 1
         if not self._turns % _REOPENING_TURNS:
             self._to_reopen.add(node_id)
@@ -365,6 +374,13 @@ class Checks:
             own = (entries[index - first].term, zlib.crc32(entries[index - first].command)) if index <= last else None
             if own != agreed:
                 raise self._world.violation(f"{name} leads term {term} without committed entry {index}: has {own}")
+
+    def check_final_states(self, processes: Iterable[Process]) -> None:
+        """Check that the replicas of a quiescent cluster agree, even if they have had different histories."""
+        self._states.clear()
+        for process in processes:
+            for group_id, replica in process.host.replicas.items():
+                self._check_state(f"group {group_id} on {process.node_id}", replica, process.machine.store)
 
     def _check_state(self, name: str, replica: Replica, store: MemoryStore) -> None:
         """Check that replicas with the same applied index have the same state, even after crashes and snapshots."""

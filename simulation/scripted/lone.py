@@ -25,6 +25,10 @@ class ListMachine:
     def __init__(self) -> None:
         self.applied: list[bytes] = []
         self.applied_index = 1
+        self.applied_time = 0
+
+    def time_of(self, _payload: bytes) -> int:
+        return 0
 
     def apply(self, index: int, payload: bytes) -> object:
         """Append the payload and return the number of payloads applied so far."""
@@ -112,6 +116,9 @@ class Lone:
 
     def leadership_changed(self, group_id: int) -> None:
         """Do nothing: the test reads the role from the replica."""
+
+    def follower_diverged(self, group_id: int) -> None:
+        """Do nothing: the test reads the DIVERGED message."""
 
     def take_sent(self, kind: Kind) -> list[Message]:
         """Return the sent messages of one kind, and clear all sent messages."""

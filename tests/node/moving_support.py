@@ -216,6 +216,9 @@ class MovingCluster:
         """Report settled memberships and fetch the newest catalog, as node.background.tables does."""
         if host.settings.node_id in self.isolated:
             return
+        # A catalog that is older than a node's copy has lost changes. It has no leader until it has recovered.
+        if any(one.host.catalog_version > self.catalog.version for one in self.machines.values() if one.host):
+            return
         for group_id in host.led_groups():
             group, partition = host.group(group_id), partition_of(host.catalog, group_id)
             if partition is not None and group.is_ready_leader:
@@ -223,6 +226,7 @@ class MovingCluster:
                 for command in replica_commands(self.catalog.catalog, {group_id: report} if report else {}):
                     self.catalog.apply(command)
         host.take_remote_catalog(self.catalog.catalog)
+        host.confirm_catalog(host.terms_awaiting_catalog())
 
     def run(self, seconds: float) -> None:
         for _ in range(round(seconds / STEP_S)):

@@ -195,11 +195,6 @@ def test_a_snapshot_resets_the_log(index: int, term: int, kept: list[int]) -> No
     assert entries(open_journal(store)) == entries(journal)
 
 
-def test_clearing_the_log_is_forbidden() -> None:
-    with pytest.raises(AssertionError):
-        open_journal(MemoryStore()).clear()
-
-
 # ---------------------------------------------------------------------------------------------- damage
 def log_key(index: int) -> bytes:
     return struct.pack(">IQ", GROUP, index)

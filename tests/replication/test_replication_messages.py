@@ -10,6 +10,7 @@ from replication.membership import Membership
 from replication.messages import (
     FLAG_FIELDS,
     SEQUENCE_FIELDS,
+    CommittedEntry,
     CorruptMessage,
     Kind,
     LogEntry,
@@ -23,6 +24,8 @@ from wire import replication_pb2
 pytestmark = pytest.mark.unit
 
 numbers = st.integers(0, 2**64 - 1)
+checksums = st.integers(0, 2**32 - 1)
+committed_entries = st.builds(CommittedEntry, numbers, numbers, checksums, numbers)
 node_ids = st.lists(st.text(min_size=1, max_size=5), max_size=4).map(tuple)
 memberships = st.builds(Membership, node_ids, node_ids, numbers)
 
@@ -41,6 +44,12 @@ def messages(draw: st.DrawFn) -> Message:
         specific[SEQUENCE_FIELDS[kind]] = draw(st.booleans() if kind is Kind.APPEND_OK else numbers)
     if kind is Kind.VOTE_GRANTED:
         specific["nonce"], index = draw(numbers), 0
+    if kind is Kind.APPEND:
+        specific["log_checksum"] = draw(checksums)
+    if kind in (Kind.VOTE_GRANTED, Kind.PRE_VOTE_GRANTED, Kind.APPEND_OK, Kind.APPEND_REJECTED):
+        specific["committed"] = draw(st.none() | committed_entries)
+    if kind is Kind.DIVERGED:
+        specific |= {"committed": draw(committed_entries), "missing_since_ms": draw(numbers)}
     return Message(
         kind,
         term,
@@ -156,6 +165,7 @@ def test_wire_format_numbers_of_message_types_do_not_change() -> None:
         "CHILD_QUERY": 45,
         "CHILD_FOUND": 46,
         "CHILD_MISSING": 47,
+        "DIVERGED": 48,
     }
 
 

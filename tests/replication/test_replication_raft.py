@@ -11,7 +11,7 @@ from replication.log.records import JournalCorrupt
 from replication.membership import first_membership
 from replication.messages import Kind
 from replication.outcomes import ProposalOutcome
-from replication.raft.engine import RaftInvariantBroken, check_engine
+from replication.raft.engine import UnsupportedEngine, check_engine
 from replication.raft.progress import SLOW_S
 from replication.raft.snapshot import encode_pairs
 from simulation.scripted.lone import SETTINGS, ListMachine, Lone
@@ -43,7 +43,7 @@ def test_importing_pysyncobj_does_not_break_socket_inet_ntop() -> None:
     ],
 )
 def test_pysyncobj_with_an_unexpected_version_or_checksum_is_refused(name: str, value: str) -> None:
-    with pytest.raises(RaftInvariantBroken, match=r"pysyncobj 0\.3\.17"):
+    with pytest.raises(UnsupportedEngine, match=r"pysyncobj 0\.3\.17"):
         check_engine(**{name: value})
 
 
@@ -159,19 +159,6 @@ def test_a_leader_steps_down_if_no_quorum_responds(lone: Lone) -> None:
     lone.tick(SETTINGS.election_timeout_max_s * 1.01)
     assert not lone.replica.is_leader
     assert outcomes == [(ProposalOutcome.UNKNOWN, None)]
-
-
-def test_append_from_a_second_leader_in_the_same_term_raises_an_invariant_violation(lone: Lone) -> None:
-    term = lone.elect()
-    with pytest.raises(RaftInvariantBroken, match="n2 is a second leader in term"):
-        lone.receive(Kind.APPEND, term, index=1)
-
-
-def test_follower_fails_fatally_if_the_leader_contradicts_a_committed_entry(lone: Lone) -> None:
-    lone.append(term=3, index=1, log_term=0, terms=[3, 3], commit=3)
-    assert lone.replica.commit_index == 3
-    with pytest.raises(RaftInvariantBroken, match="contradicts committed entry 2"):
-        lone.append(term=4, index=1, log_term=0, terms=[4])
 
 
 # ---------------------------------------------------------------------------------------------- following

@@ -88,9 +88,7 @@ def follower() -> Node:
 def appends(leader: Node, follower: Node) -> Message:
     """Align the logs of `leader` and `follower`, and return the shared append for one write in each group."""
     for group_id, lone in leader.lones.items():
-        replica = lone.replica
         lone.append(term=group_id + 2, index=1, log_term=0, terms=[group_id + 2])
-        replica.engine.set_term(follower.lones[group_id].replica.term - 1)
     leader.lead()
     for group_id, lone in leader.lones.items():
         # The no-op of the election.

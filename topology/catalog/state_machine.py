@@ -127,6 +127,9 @@ class CatalogState:
                 return self._reset(command.reset)
             case "forget_retired":
                 return self._done(has_changed=reset.forget_retired(self._base, command.forget_retired))
+            case "skip_forgotten":
+                self.skip_forgotten()
+                return self._done(has_changed=True)
             case "set_throttling":
                 return self._set_throttling(command.set_throttling)
         return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED)

@@ -68,6 +68,11 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: A replica on {{ "{{ $labels.follower }}" }} is far behind its leader.
+        - alert: TrizoneReplicaDiverged
+          expr: max by (namespace, pod, partition) (trizone_node_diverged{ {{- $here -}} }) == 1
+          labels: {severity: critical}
+          annotations:
+            summary: A replica of partition {{ "{{ $labels.partition }}" }} disagreed with the majority. Writes may be missing.
         - alert: TrizoneVolumeAlmostFull
           expr: >-
             kubelet_volume_stats_available_bytes{ {{- $here }}, persistentvolumeclaim=~"data-node-.*|objects"}

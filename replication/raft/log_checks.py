@@ -1,0 +1,86 @@
+"""Checks that two replicas agree on their committed entries, without trusting terms (docs/decisions/0046).
+
+A majority that silently loses the end of its logs commits new entries at the lost indexes, perhaps in the lost terms.
+A replica that has kept the old entries then has a different history.
+
+Invariants: a vote counts only if the candidate has the voter's committed entries. A replica discards its log only when
+a leader tells it to, and that leader has a quorum without it.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from operator import attrgetter
+
+from replication.group import ReplicaParts
+from replication.log.records import NO_OP, REGULAR
+from replication.messages import CommittedEntry
+from replication.raft.engine import Engine
+
+
+class LogChecks:
+    def __init__(self, parts: ReplicaParts, engine: Engine) -> None:
+        self._journal = parts.journal
+        self._machine = parts.machine
+        self._engine = engine
+        self._time_at_start = parts.machine.applied_time
+        # Set by the host from level 13 on. Until then, this replica sends no checksums.
+        self.is_enabled = False
+        # The peers whose committed entries were last found to contradict this replica's log, or the reverse.
+        self.disagreeing: set[str] = set()
+
+    def describe(self, index: int) -> CommittedEntry | None:
+        """Identify a committed entry of this log, so that another replica can check it."""
+        journal = self._journal
+        if not self.is_enabled:
+            return None
+        return CommittedEntry(index, journal.term_at(index), journal.checksum_at(index), self._machine.applied_time)
+
+    def newest_committed(self) -> CommittedEntry | None:
+        """Identify the newest entry that is known to be committed.
+
+        The commit index can lag, for example after a restart. But a leader appends nothing until its no-op is
+        committed, so a later entry of the same term proves that commit.
+        """
+        entries, index = self._journal.entries, self._engine.commit_index
+        start = bisect_left(entries, self._journal.last_term, lo=1, key=attrgetter("term"))
+        if start + 1 < len(entries) and entries[start].command.startswith(NO_OP):
+            index = max(index, entries[start].index)
+        return self.describe(index)
+
+    def lacks(self, entry: CommittedEntry) -> bool:
+        """Whether this log provably lacks an entry that another replica has committed."""
+        journal = self._journal
+        if entry.index < journal.first_index:
+            return entry.term > journal.term_at(journal.first_index)
+        return not journal.has(entry.index, entry.term, entry.checksum)
+
+    def accepts_vote(self, voter: str, committed: CommittedEntry | None) -> bool:
+        """Whether a vote or pre-vote counts, because this log has the voter's committed entries."""
+        if committed is None:
+            return True
+        # A truncated entry cannot be compared. But times rise along a log, and this state is past that entry.
+        is_older = committed.index < self._journal.first_index and committed.applied_time > self._machine.applied_time
+        if is_older or self.lacks(committed):
+            self.note_conflict(voter, committed.index)
+            return False
+        self.note_agreement(voter)
+        return True
+
+    def note_conflict(self, peer: str, index: int) -> None:
+        self.disagreeing.add(peer)
+        self._engine.events.record_attempt("recovery", f"disagreed with {peer} about committed entry {index:,}")
+
+    def note_agreement(self, peer: str) -> None:
+        self.disagreeing.discard(peer)
+
+    def missing_since_ms(self, lost: CommittedEntry) -> int:
+        """Return the time of the last write that this log shares with the history of `lost`, or 1 if it is unknown.
+
+        The entries that replaced that history were written after all of its entries.
+        """
+        machine = self._machine
+        writes = [entry.command for entry in self._journal.entries if entry.command.startswith(REGULAR)]
+        shared = bisect_right(writes, lost.applied_time, key=lambda command: machine.time_of(command[1:]))
+        time = machine.time_of(writes[shared - 1][1:]) if shared else self._time_at_start
+        return max(1, time >> 16) if time <= lost.applied_time else 1

@@ -1,0 +1,83 @@
+"""Explains diverged replicas and partitions that cannot recover from lost writes, and names the way out. Pure.
+
+Used by `trizone status`, `trizone up`, the console and the simulation, in which a partition may stay unavailable only
+if it is reported here.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+
+from runtime.plurals import listed
+from topology.placement.assignment import CATALOG_PARTITION
+from topology.placement.moves import holders
+from topology.status.health import describe_partitions, leader_of
+from topology.status.node_progress import newest_layout
+from topology.status.problems import Problem
+from wire.data_pb2 import NodeStatus, ReplicaStatus
+
+# Turns arguments such as `stop n1` into the command line to show.
+Command = Callable[[str], str]
+_NEW_CLUSTER = "move to a new cluster (docs/operations/repair.md#a-partition-does-not-recover)"
+
+
+def _rebuild(node_id: str, command: Command) -> str:
+    return f"run `{command(f'stop {node_id}')}` and `{command(f'start {node_id} --rebuild')}`"
+
+
+def loss_time(since_ms: int, time_text: Callable[[int], str]) -> str:
+    """Format ReplicaStatus.missing_since_ms, which is 1 if no surviving write marks the start of the loss."""
+    return time_text(since_ms) if since_ms > 1 else "an unknown time"
+
+
+def recovery_problems(nodes: Sequence[NodeStatus], command: Command = "trizone {}".format) -> Iterator[Problem]:
+    """Yield one problem for all partitions that have the same cause and remedy. `nodes` are those that respond."""
+    found: dict[tuple[str, str, str], list[int]] = {}
+    for node in nodes:
+        for partition, divergence in node.diverged.items():
+            detail = "it serves nothing while its data is set aside"
+            if divergence.problem:
+                detail = f"it serves nothing, because {divergence.problem}; {_rebuild(node.node_id, command)}"
+            elif divergence.kept_in:
+                detail = f"it was replaced by a copy from the leader, and its data is kept in {divergence.kept_in}"
+            subject = f"the replica of {{}} on node {node.node_id} disagreed with the majority"
+            found.setdefault(("diverged", subject, detail), []).append(partition)
+    for partition, way_out in blocked_partitions(nodes, command).items():
+        found.setdefault(("recovery", "the recovery of {} from lost writes is waiting", way_out), []).append(partition)
+    for (kind, subject, detail), partitions in found.items():
+        yield Problem(kind, subject.format(describe_partitions(partitions)), detail)
+
+
+def blocked_partitions(nodes: Sequence[NodeStatus], command: Command) -> dict[int, str]:
+    """Return the way out for each partition that does not serve because replicas have lost data."""
+    replicas: dict[int, dict[str, ReplicaStatus]] = {}
+    for node in nodes:
+        for replica in node.replicas:
+            replicas.setdefault(replica.partition, {})[node.node_id] = replica
+    layout = newest_layout(nodes)
+    placed = {partition.id: holders(partition) for partition in layout.partitions} if layout is not None else {}
+    responding = {node.node_id for node in nodes}
+    ways_out = {one: _way_out(replicas[one], placed.get(one, ()), responding, command) for one in sorted(replicas)}
+    if placed and leader_of(replicas.get(CATALOG_PARTITION, {})):
+        for partition in [one for one in ways_out if one not in placed and not leader_of(replicas[one])]:
+            rebuilds = ", then ".join(_rebuild(node_id, command) for node_id in sorted(replicas[partition]))
+            ways_out[partition] = f"its split may have been lost; if this lasts for a minute, {rebuilds}"
+    return {partition: way_out for partition, way_out in ways_out.items() if way_out is not None}
+
+
+def _way_out(
+    replicas: Mapping[str, ReplicaStatus], placed: Sequence[str], responding: set[str], command: Command
+) -> str | None:
+    if leader := leader_of(replicas):
+        is_waiting = replicas[leader].awaits_catalog
+        return (
+            "it serves once its leader reaches the catalog's leader; repair the catalog first" if is_waiting else None
+        )
+    if not any(replica.role == "rebuilding" or replica.disagrees_with for replica in replicas.values()):
+        return None
+    members = {*placed, *(node for replica in replicas.values() for node in (*replica.voters, *replica.learners))}
+    if silent := sorted(members - responding):
+        return f"start {listed(silent)}, with --rebuild if the data is gone; if that is impossible, {_NEW_CLUSTER}"
+    newest = max(replicas, key=lambda node: (replicas[node].last_index, node in placed))
+    advice = f"{_rebuild(newest, command)}, or else " if placed and newest not in placed else ""
+    return f"this normally takes seconds; after a minute, {advice}{_NEW_CLUSTER}"
