@@ -21,8 +21,9 @@ def next_split(
 ) -> log_pb2.Split | None:
     """Return the partition's next split: the first that the catalog lists and the partition has not applied yet."""
     # The catalog lists an unapplied child only if all replicas lost their log tails (replication.raft.recovery).
-    wanted = [(one.id, one.first_hash) for one in catalog.partitions if one.parent == partition.id]
-    for child, first_hash in [*wanted, (partition.split.child, partition.split.first_hash)]:
+    # Each split takes the upper end of the range, so the oldest child has the highest hash.
+    wanted = sorted(((one.first_hash, one.id) for one in splits.children_of(catalog, partition.id)), reverse=True)
+    for first_hash, child in [*wanted, (partition.split.first_hash, partition.split.child)]:
         if child and lineage.can_split_at(first_hash):
             end = lineage.end if lineage.first_hash else splits.founding_ring(catalog).range_of(partition.id)[1]
             return log_pb2.Split(child=child, first_hash=first_hash, end=end, parent_first_hash=partition.first_hash)
@@ -48,8 +49,11 @@ def split_commands(
 ) -> Iterator[catalog_pb2.CatalogCommand]:
     """Yield the catalog commands that record the splits that nodes have reported."""
     reported = {split.child: split for report in reports for split in report.splits}
-    for child, split in sorted(reported.items()):
-        if find(catalog, child) is None:
+    # The catalog rejects a split outside the parent's range, so parents come first, and siblings from the highest hash.
+    starts = {child: split.first_hash for child, split in reported.items()}
+    highest_first = sorted(reported.values(), key=lambda split: split.first_hash, reverse=True)
+    for split in sorted(highest_first, key=lambda split: starts.get(split.parent, b"")):
+        if find(catalog, split.child) is None:
             yield catalog_pb2.CatalogCommand(set_split=split)
 
 

@@ -39,7 +39,7 @@ class Terms(NamedTuple):
     # The number of partitions that the cluster was created with.
     partitions: int
     catalog_version: int
-    # (child, parent) for each partition that a split created, in order of child id.
+    # (child, parent) for each partition that a split created. Parents come before their children.
     splits: tuple[tuple[int, int], ...] = ()
     # Set for a vector index, whose units are bytes.
     vector: VectorDefinition | None = None

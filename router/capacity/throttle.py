@@ -111,7 +111,7 @@ class Throttle:
             switch = Switch(switch.number, switch.since_ms)
         vector = None if index is None else index.vector
         # The key ranges of a vector index do not depend on partitions.
-        splits = tuple(sorted(partition_map.parents.items())) if vector is None else ()
+        splits = tuple(partition_map.parents.items()) if vector is None else ()
         for is_write in (False, True):
             capacity = capacity_of(table, index, is_write=is_write)
             terms = Terms(

@@ -50,12 +50,13 @@ class PartitionMap:
         # The number of data partitions.
         self.count = len(ring.ids)
         self.version = catalog.version
-        # Maps each partition that a split created to its parent.
-        self.parents: Mapping[int, int] = {one.id: one.parent for one in catalog.partitions if one.parent}
+        # Maps each partition that a split created to its parent. In ring order, so parents come first.
+        ordered = sorted(catalog.partitions, key=lambda partition: partition.first_hash)
+        self.parents: Mapping[int, int] = {one.id: one.parent for one in ordered if one.parent}
         self.founding_count = self.count - len(self.parents)
         # `splits` maps each data partition to its number of children, as in Operation.splits. Parents come first.
         children = Counter(self.parents.values())
-        self.splits: Mapping[int, int] = {partition: children[partition] for partition in sorted(ring.ids)}
+        self.splits: Mapping[int, int] = {partition: children[partition] for partition in ring.ids}
         # The delay set by `trizone replica delay`, or None if the value in cluster.yaml applies.
         self._replica_delay_ms = override_of(catalog, "replica_delay_ms")
         self.replicas: Mapping[int, tuple[str, ...]] = {one.id: tuple(one.replicas) for one in catalog.partitions}

@@ -70,11 +70,11 @@ class StreamConsumer:
 
     @property
     def runs(self) -> list[list[Change]]:
-        return [run for _, lineage in sorted(self.lineages.items()) for run in lineage.runs]
+        return [run for lineage in self.lineages.values() for run in lineage.runs]
 
     @property
     def changes(self) -> list[Change]:
-        """All records read, by partition id. Each item stays in order, because splits move items to higher ids."""
+        """All records read, by partition. Each item stays in order, because parent shards are listed first."""
         return [change for run in self.runs for change in run]
 
     @property

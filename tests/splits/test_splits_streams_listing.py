@@ -44,6 +44,13 @@ def test_parent_shard_is_hidden_once_a_child_shard_is_trimmed_away(trimmed: dict
     assert " ".join(links) == listed
 
 
+def test_trimmed_grandchild_hides_its_ancestors_when_it_has_a_lower_id_than_its_parent() -> None:
+    child, grandchild = stored(2, trimmed=0), stored(3, trimmed=4)
+    grandchild.parent_partition = 9
+    shards = listed_shards({1: stored(1, trimmed=0), 9: child, 3: grandchild})
+    assert min(shard["ShardId"] for shard in shards) == shard_id(3 << 16, 1)
+
+
 @pytest.mark.parametrize(
     ("trimmed", "ended", "missed"),
     [

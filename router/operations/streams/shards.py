@@ -23,8 +23,8 @@ def listed_shards(stored: ShardsByPartition) -> list[dict[str, Any]]:
     trimmed = {partition: one.trimmed_shard_start for partition, one in stored.items()}
     # Shards that were closed by a split and have lost a child.
     incomplete: set[str] = set()
-    # Children come first, because they have higher ids.
-    for partition, one in sorted(stored.items(), reverse=True):
+    # Children come first, because they branch from later shards than their parents did.
+    for partition, one in sorted(stored.items(), key=lambda pair: -pair[1].parent_shard_start):
         if one.parent_shard_start and trimmed[partition]:
             trimmed[one.parent_partition] = max(trimmed[one.parent_partition], one.parent_shard_start)
     for partition, one in stored.items():
