@@ -97,6 +97,8 @@ SEARCH_FILTERS_LEVEL = 12
 # Replicas check each other's logs: a term's first entry is unique, appends and votes identify entries by checksum, and
 # a leader can send DIVERGED. A node records its machine's boot id at any level, because older programs ignore it.
 LOG_CHECKS_LEVEL = 13
+# Partition ids wrap around, so skipped ids are used later and a child can have a lower id than its parent.
+REUSED_PARTITION_IDS_LEVEL = 13
 
 # The level that each CatalogCommand requires. An older catalog replica would ignore an unknown command and diverge.
 # `set_level` requires none, because it is proposed only when every process supports the new level.

@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import pytest
 
+from node.machine.lineage import Lineage
+from node.splitting.duties import next_split, split_commands
+from node.storage.in_memory import MemoryStore
 from router.routing.catalog_copy import CatalogCopy
+from router.routing.partition_map import PartitionMap
 from topology.base.ring import PARTITIONS_MAX
 from topology.catalog.state_machine import CatalogState
 from topology.placement import splits
 from wire import catalog_pb2 as pb
 from wire import data_pb2
-from wire.levels import SKIPPED_PARTITION_IDS_LEVEL
+from wire.levels import REUSED_PARTITION_IDS_LEVEL, SKIPPED_PARTITION_IDS_LEVEL
 
 pytestmark = pytest.mark.unit
 
@@ -124,11 +128,96 @@ def test_catalog_recovery_does_not_skip_partition_ids_in_a_mixed_version_cluster
     assert plan(state, 2, at(160), count_max=4).outcome == pb.CATALOG_OK
 
 
-def test_split_is_refused_when_partition_ids_are_exhausted(state):
+def test_exhausted_partition_ids_refuse_splits_until_the_level_allows_reuse(state):
     for _ in range(PARTITIONS_MAX // splits.FORGOTTEN_SPLITS_MAX):
-        recover(state)
+        recover(state, REUSED_PARTITION_IDS_LEVEL - 1)
     command = pb.CatalogCommand(split_partition=pb.SplitPartition(partition=1, first_hash=at(64), count_max=64))
     assert "no partition id is left" in splits.refusal(state.catalog, command)
+    state.apply(pb.CatalogCommand(set_level=pb.SetLevel(level=REUSED_PARTITION_IDS_LEVEL)))
+    assert splits.refusal(state.catalog, command) == ""
+
+
+def test_cluster_can_split_after_a_thousand_catalog_recoveries(state):
+    for _ in range(1000):
+        recover(state, REUSED_PARTITION_IDS_LEVEL)
+    assert plan(state, 1, at(64)).outcome == pb.CATALOG_OK
+    assert 2 < splits.child_at(state.catalog, 1, at(64)) <= PARTITIONS_MAX
+
+
+def test_cluster_can_split_between_all_catalog_recoveries(state):
+    for first_byte in range(127, 0, -1):
+        recover(state, REUSED_PARTITION_IDS_LEVEL)
+        assert plan(state, 1, at(first_byte), count_max=PARTITIONS_MAX).outcome == pb.CATALOG_OK
+        record(state, parent=1, child=splits.child_at(state.catalog, 1, at(first_byte)), first_hash=at(first_byte))
+    ids = splits.ring_of(state.catalog).ids
+    assert len(ids) == 2 + 127
+    assert max(ids) <= PARTITIONS_MAX
+
+
+def catalog_with_ids(used, last_partition_id):
+    partitions = [pb.Partition(id=number, first_hash=number.to_bytes(16)) for number in used]
+    partitions.insert(0, pb.Partition(id=1, first_hash=at(0)))
+    return pb.Catalog(level=REUSED_PARTITION_IDS_LEVEL, partitions=partitions, last_partition_id=last_partition_id)
+
+
+def planned_id(catalog):
+    parent = splits.ring_of(catalog).ids[-1]
+    command = pb.SplitPartition(partition=parent, first_hash=at(64), count_max=PARTITIONS_MAX)
+    splits.apply(catalog, pb.CatalogCommand(split_partition=command))
+    return splits.child_at(catalog, parent, at(64))
+
+
+@pytest.mark.parametrize(
+    ("used", "last", "newest_last", "expected"),
+    [
+        pytest.param(range(2, 100), PARTITIONS_MAX, 0, 132, id="used ids do not count as skipped"),
+        pytest.param((), PARTITIONS_MAX - 30, PARTITIONS_MAX + 10, 43, id="only the newest copy has wrapped"),
+        pytest.param(range(34, PARTITIONS_MAX + 1), PARTITIONS_MAX, 0, 33, id="the skip stops short of a full cycle"),
+    ],
+)
+def test_catalog_recovery_skips_free_ids_after_they_wrap(used, last, newest_last, expected):
+    catalog = catalog_with_ids(used, last)
+    splits.skip_forgotten_ids(catalog, catalog_with_ids(used, newest_last))
+    assert planned_id(catalog) == expected
+
+
+def test_catalog_recovers_when_every_partition_id_is_in_use():
+    catalog = catalog_with_ids(range(2, PARTITIONS_MAX + 1), last_partition_id=PARTITIONS_MAX)
+    splits.skip_forgotten_ids(catalog)
+    with pytest.raises(splits.Refused, match="already has 1024 partitions"):
+        planned_id(catalog)
+
+
+# Oldest first. Each child has a lower id than the previous one.
+WRAPPED_SPLITS = (
+    pb.SetSplit(parent=1, child=9, first_hash=at(64), replicas=NODES),
+    pb.SetSplit(parent=9, child=7, first_hash=at(96), replicas=NODES),
+    pb.SetSplit(parent=1, child=5, first_hash=at(32), replicas=NODES),
+)
+
+
+@pytest.fixture
+def wrapped_catalog(state):
+    for split in WRAPPED_SPLITS:
+        state.apply(pb.CatalogCommand(set_split=split))
+    return state.catalog
+
+
+def test_partition_map_lists_parents_first_when_children_have_lower_ids(wrapped_catalog):
+    partition_map = PartitionMap(wrapped_catalog)
+    assert list(partition_map.splits) == [1, 5, 9, 7, 2]
+    assert list(partition_map.parents) == [5, 9, 7]
+
+
+def test_partition_repeats_its_oldest_lost_split_first_when_ids_have_wrapped(wrapped_catalog):
+    split = next_split(wrapped_catalog, wrapped_catalog.partitions[1], Lineage(MemoryStore(), prefix=b""))
+    assert split.child == 9
+
+
+def test_catalog_records_all_lost_splits_when_ids_have_wrapped(state):
+    for command in list(split_commands(state.catalog, [data_pb2.NodeReport(splits=WRAPPED_SPLITS[::-1])])):
+        assert state.apply(command).outcome == pb.CATALOG_OK
+    assert splits.ring_of(state.catalog).ids == (1, 5, 9, 7, 2)
 
 
 def test_router_remembers_a_partition_split_that_the_catalog_does_not_show_yet(state):

@@ -2,7 +2,8 @@
 
 A split is planned (SplitPartition), carried out by the partition's leader, and finally recorded (SetSplit). Invariants:
 the parent keeps the lower part of its range. A partition has one plan at a time. Partitions are never removed, and a
-recovery skips the ids of lost plans, so no id is used twice (limits: docs/decisions/0012).
+recovery skips the ids of lost plans, so no id is used twice (limits: docs/decisions/0012). Ids wrap around to the
+skipped ones, so their order does not reflect ancestry or age.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from topology.placement.assignment import CATALOG_PARTITION
 from topology.placement.moves import find
 from topology.placement.nodes import layout_of
 from wire import catalog_pb2 as pb
-from wire.levels import SKIPPED_PARTITION_IDS_LEVEL
+from wire.levels import REUSED_PARTITION_IDS_LEVEL, SKIPPED_PARTITION_IDS_LEVEL
 
 # The assumed maximum number of split plans that a crash can lose. Partition ids are too scarce to skip as many as table
 # ids.
@@ -94,12 +95,31 @@ def skip_forgotten_ids(catalog: pb.Catalog, newest: pb.Catalog | None = None) ->
     A partition may still know of such a split. If another split reused the id, the rows of its child would be deleted.
     """
     newest = newest or catalog
-    if max(catalog.level, newest.level) >= SKIPPED_PARTITION_IDS_LEVEL:
-        catalog.last_partition_id = max(_last_id(catalog), _last_id(newest)) + FORGOTTEN_SPLITS_MAX
+    level = max(catalog.level, newest.level)
+    if level >= REUSED_PARTITION_IDS_LEVEL:
+        # If few ids are free, stop at the last one. A full cycle would return to the id that was most likely lost.
+        catalog.last_partition_id = _free_serials(catalog, newest)[: FORGOTTEN_SPLITS_MAX + 1][-1] - 1
+    elif level >= SKIPPED_PARTITION_IDS_LEVEL:
+        catalog.last_partition_id = _last_serial(catalog, newest) + FORGOTTEN_SPLITS_MAX
 
 
-def _last_id(catalog: pb.Catalog) -> int:
-    return max([catalog.last_partition_id, *(max(one.id, one.split.child) for one in catalog.partitions)])
+def _used_ids(*catalogs: pb.Catalog) -> set[int]:
+    return {used for catalog in catalogs for one in catalog.partitions for used in (one.id, one.split.child)}
+
+
+def _last_serial(*catalogs: pb.Catalog) -> int:
+    """Return the last serial number used or skipped. Unlike an id, it never wraps, so two copies can be compared."""
+    return max(_used_ids(*catalogs) | {catalog.last_partition_id for catalog in catalogs})
+
+
+def _id_at(serial: int) -> int:
+    return (serial - 1) % PARTITIONS_MAX + 1
+
+
+def _free_serials(*catalogs: pb.Catalog) -> list[int]:
+    """Return the serial numbers of the next cycle whose ids are free, or just the next number if there are none."""
+    first, used = _last_serial(*catalogs) + 1, _used_ids(*catalogs)
+    return [serial for serial in range(first, first + PARTITIONS_MAX) if _id_at(serial) not in used] or [first]
 
 
 def apply(catalog: pb.Catalog, command: pb.CatalogCommand) -> bool:
@@ -126,15 +146,17 @@ def _plan(catalog: pb.Catalog, command: pb.SplitPartition) -> bool:
         raise Refused(f"partition {parent.id} is already being split")
     if command.HasField("if_children") and command.if_children != len(children_of(catalog, parent.id)):
         raise Refused(f"partition {parent.id} has been split in the meantime")
-    count, count_max, child = planned_count(catalog), min(command.count_max, PARTITIONS_MAX), _last_id(catalog) + 1
+    count, count_max = planned_count(catalog), min(command.count_max, PARTITIONS_MAX)
+    ids_wrap = catalog.level >= REUSED_PARTITION_IDS_LEVEL
+    serial = _free_serials(catalog)[0] if ids_wrap else _last_serial(catalog) + 1
     # Until ids have been skipped, the result must match that of older versions, which compare the id with the limit.
-    if (count if catalog.last_partition_id else child - 1) >= count_max:
+    if (count if catalog.last_partition_id else serial - 1) >= count_max:
         raise Refused(f"the cluster already has {count} partitions, and partitions.count_max is {count_max}")
-    if child > PARTITIONS_MAX:
+    if serial > PARTITIONS_MAX and not ids_wrap:
         raise Refused("no partition id is left, because recoveries of the catalog have skipped the unused ones")
     if catalog.last_partition_id:
-        catalog.last_partition_id = child  # reserve the id, because recording a lost split may withdraw this plan
-    parent.split.CopyFrom(pb.SplitPlan(child=child, first_hash=command.first_hash, reason=command.reason))
+        catalog.last_partition_id = serial  # reserve the id, because recording a lost split may withdraw this plan
+    parent.split.CopyFrom(pb.SplitPlan(child=_id_at(serial), first_hash=command.first_hash, reason=command.reason))
     return True
 
 
