@@ -21,7 +21,7 @@ pytestmark = [
     pytest.mark.skipif(sys.platform != "linux", reason="only Linux has all of 127.0.0.0/8"),
 ]
 
-RELEASED_FORMATS = (5, 11, 14, 16)
+RELEASED_FORMATS = (5, 11, 14, 16, 17)
 # Addresses next to those in the data, so that the test never takes the ports of a user's cluster.
 CACHE_NODES = """
 dax:

@@ -23,8 +23,9 @@ from testbed.harness.settings import free_http_port, settings_text
 from wire.levels import LEVEL, storage_format
 
 ROOT = HERE.parents[1]
-# The released versions; the first has no levels. A source archive or a shallow clone has neither.
-FIRST, SECOND, LATEST = "469a5f8", "df8d258", "cb13f61f"
+# The first two releases and the latest; the first has no levels. The releases in between are tested by their data
+# (test_upgrade_data.py). A source archive or a shallow clone has none of these commits.
+FIRST, SECOND, LATEST = "469a5f8", "df8d258", "7d871606"
 TABLE = "counters"
 # Without a pause, the load takes a whole core from the processes that are being restarted.
 PAUSE_S = 0.02
