@@ -98,6 +98,14 @@ class ResultStatus(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     THROTTLED: _ClassVar[ResultStatus]
     MOVED: _ClassVar[ResultStatus]
     ASK_PARENT: _ClassVar[ResultStatus]
+
+class CompareStep(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    COMPARE_OPEN: _ClassVar[CompareStep]
+    COMPARE_PROPOSE: _ClassVar[CompareStep]
+    COMPARE_READ: _ClassVar[CompareStep]
+    COMPARE_CLOSE: _ClassVar[CompareStep]
+    COMPARE_NAMES: _ClassVar[CompareStep]
 OPERATION_KIND_UNSPECIFIED: OperationKind
 GET_STRONG: OperationKind
 GET_EVENTUAL: OperationKind
@@ -171,6 +179,11 @@ REPLICATED_CONFLICT: ResultStatus
 THROTTLED: ResultStatus
 MOVED: ResultStatus
 ASK_PARENT: ResultStatus
+COMPARE_OPEN: CompareStep
+COMPARE_PROPOSE: CompareStep
+COMPARE_READ: CompareStep
+COMPARE_CLOSE: CompareStep
+COMPARE_NAMES: CompareStep
 
 class RangeRead(_message.Message):
     __slots__ = ("index_id", "start", "end", "backward", "limit", "bytes_max", "count_only", "key_names", "projected", "fetch", "search", "vector_dimensions")
@@ -818,6 +831,46 @@ class RaftReply(_message.Message):
     now_s: float
     replicas: _containers.RepeatedCompositeFieldContainer[RaftState]
     def __init__(self, node_id: _Optional[str] = ..., cluster_id: _Optional[str] = ..., now_s: _Optional[float] = ..., replicas: _Optional[_Iterable[_Union[RaftState, _Mapping]]] = ...) -> None: ...
+
+class CompareRequest(_message.Message):
+    __slots__ = ("partition", "comparison_id", "step")
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    COMPARISON_ID_FIELD_NUMBER: _ClassVar[int]
+    STEP_FIELD_NUMBER: _ClassVar[int]
+    partition: int
+    comparison_id: int
+    step: CompareStep
+    def __init__(self, partition: _Optional[int] = ..., comparison_id: _Optional[int] = ..., step: _Optional[_Union[CompareStep, str]] = ...) -> None: ...
+
+class RowDigest(_message.Message):
+    __slots__ = ("key", "digest", "size_bytes")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    DIGEST_FIELD_NUMBER: _ClassVar[int]
+    SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    key: bytes
+    digest: bytes
+    size_bytes: int
+    def __init__(self, key: _Optional[bytes] = ..., digest: _Optional[bytes] = ..., size_bytes: _Optional[int] = ...) -> None: ...
+
+class CompareReply(_message.Message):
+    __slots__ = ("node_id", "cluster_id", "problem", "index", "replica_delay_ms", "rows", "is_last", "names")
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
+    PROBLEM_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    REPLICA_DELAY_MS_FIELD_NUMBER: _ClassVar[int]
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    IS_LAST_FIELD_NUMBER: _ClassVar[int]
+    NAMES_FIELD_NUMBER: _ClassVar[int]
+    node_id: str
+    cluster_id: str
+    problem: str
+    index: int
+    replica_delay_ms: int
+    rows: _containers.RepeatedCompositeFieldContainer[RowDigest]
+    is_last: bool
+    names: _catalog_pb2.Catalog
+    def __init__(self, node_id: _Optional[str] = ..., cluster_id: _Optional[str] = ..., problem: _Optional[str] = ..., index: _Optional[int] = ..., replica_delay_ms: _Optional[int] = ..., rows: _Optional[_Iterable[_Union[RowDigest, _Mapping]]] = ..., is_last: bool = ..., names: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ...) -> None: ...
 
 class NodeStatus(_message.Message):
     __slots__ = ("node_id", "az", "cluster_id", "catalog_version", "replicas", "connected_peers", "uptime_s", "pid", "connected_routers", "fault_injection", "faults", "damage", "disk_full", "cluster_level", "program_level", "compiled", "layout", "settings_json", "founders_met", "encryption", "routers", "throttling", "waiting_for_space", "first_directories", "detours", "hung_disk_operation", "has_slow_disk", "diverged")

@@ -99,6 +99,8 @@ SEARCH_FILTERS_LEVEL = 12
 LOG_CHECKS_LEVEL = 13
 # Partition ids wrap around, so skipped ids are used later and a child can have a lower id than its parent.
 REUSED_PARTITION_IDS_LEVEL = 13
+# The replicas of a running cluster can be compared (Admin.Compare and LogEntry.comparison_ids).
+COMPARISONS_LEVEL = 13
 
 # The level that each CatalogCommand requires. An older catalog replica would ignore an unknown command and diverge.
 # `set_level` requires none, because it is proposed only when every process supports the new level.

@@ -289,7 +289,7 @@ class StreamCommand(_message.Message):
     def __init__(self, stream_id: _Optional[int] = ..., open: _Optional[_Union[_data_pb2.StreamShards, _Mapping]] = ..., roll_over: _Optional[int] = ..., close: bool = ..., trim: _Optional[int] = ..., drop: bool = ..., has_base: bool = ..., horizon: _Optional[int] = ..., seal: bool = ..., pause: bool = ..., resume: bool = ..., shard_start: _Optional[int] = ...) -> None: ...
 
 class LogEntry(_message.Message):
-    __slots__ = ("version", "hybrid_time", "mutations", "drop_tables", "catalog_commands", "begin_indexes", "backfill_steps", "outbox_trims", "feeds", "answers", "is_plain", "stream_commands", "encrypt_tables", "split", "target_splits", "parent_delivered")
+    __slots__ = ("version", "hybrid_time", "mutations", "drop_tables", "catalog_commands", "begin_indexes", "backfill_steps", "outbox_trims", "feeds", "answers", "is_plain", "stream_commands", "encrypt_tables", "split", "target_splits", "parent_delivered", "comparison_ids")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     HYBRID_TIME_FIELD_NUMBER: _ClassVar[int]
     MUTATIONS_FIELD_NUMBER: _ClassVar[int]
@@ -306,6 +306,7 @@ class LogEntry(_message.Message):
     SPLIT_FIELD_NUMBER: _ClassVar[int]
     TARGET_SPLITS_FIELD_NUMBER: _ClassVar[int]
     PARENT_DELIVERED_FIELD_NUMBER: _ClassVar[int]
+    COMPARISON_IDS_FIELD_NUMBER: _ClassVar[int]
     version: int
     hybrid_time: int
     mutations: _containers.RepeatedCompositeFieldContainer[Mutation]
@@ -322,4 +323,5 @@ class LogEntry(_message.Message):
     split: Split
     target_splits: _containers.RepeatedCompositeFieldContainer[TargetSplit]
     parent_delivered: bool
-    def __init__(self, version: _Optional[int] = ..., hybrid_time: _Optional[int] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., drop_tables: _Optional[_Iterable[_Union[DropTable, _Mapping]]] = ..., catalog_commands: _Optional[_Iterable[_Union[_catalog_pb2.CatalogCommand, _Mapping]]] = ..., begin_indexes: _Optional[_Iterable[_Union[BeginIndex, _Mapping]]] = ..., backfill_steps: _Optional[_Iterable[_Union[BackfillStep, _Mapping]]] = ..., outbox_trims: _Optional[_Iterable[_Union[OutboxTrim, _Mapping]]] = ..., feeds: _Optional[_Iterable[_Union[IndexFeed, _Mapping]]] = ..., answers: _Optional[_Iterable[_Union[RememberedAnswer, _Mapping]]] = ..., is_plain: bool = ..., stream_commands: _Optional[_Iterable[_Union[StreamCommand, _Mapping]]] = ..., encrypt_tables: _Optional[_Iterable[_Union[EncryptTable, _Mapping]]] = ..., split: _Optional[_Union[Split, _Mapping]] = ..., target_splits: _Optional[_Iterable[_Union[TargetSplit, _Mapping]]] = ..., parent_delivered: bool = ...) -> None: ...
+    comparison_ids: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, version: _Optional[int] = ..., hybrid_time: _Optional[int] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., drop_tables: _Optional[_Iterable[_Union[DropTable, _Mapping]]] = ..., catalog_commands: _Optional[_Iterable[_Union[_catalog_pb2.CatalogCommand, _Mapping]]] = ..., begin_indexes: _Optional[_Iterable[_Union[BeginIndex, _Mapping]]] = ..., backfill_steps: _Optional[_Iterable[_Union[BackfillStep, _Mapping]]] = ..., outbox_trims: _Optional[_Iterable[_Union[OutboxTrim, _Mapping]]] = ..., feeds: _Optional[_Iterable[_Union[IndexFeed, _Mapping]]] = ..., answers: _Optional[_Iterable[_Union[RememberedAnswer, _Mapping]]] = ..., is_plain: bool = ..., stream_commands: _Optional[_Iterable[_Union[StreamCommand, _Mapping]]] = ..., encrypt_tables: _Optional[_Iterable[_Union[EncryptTable, _Mapping]]] = ..., split: _Optional[_Union[Split, _Mapping]] = ..., target_splits: _Optional[_Iterable[_Union[TargetSplit, _Mapping]]] = ..., parent_delivered: bool = ..., comparison_ids: _Optional[_Iterable[int]] = ...) -> None: ...

@@ -32,6 +32,7 @@ METHOD_ROLES: Final[Mapping[str, tuple[str, ...]]] = {
     "/trizone.v1.Admin/Status": (NODE, ROUTER, OPERATOR),
     "/trizone.v1.Admin/Statuses": (ROUTER, OPERATOR),
     "/trizone.v1.Admin/Raft": (ROUTER, OPERATOR),
+    "/trizone.v1.Admin/Compare": (ROUTER, OPERATOR),
     "/trizone.v1.Admin/Transactions": (ROUTER, OPERATOR),
     "/trizone.v1.Admin/Transfer": (ROUTER, OPERATOR),
     "/trizone.v1.Admin/Sweep": (ROUTER, OPERATOR),

@@ -76,6 +76,8 @@ def _changes(entry: log_pb2.LogEntry, names: Names) -> Iterator[Action]:
     for encrypt in entry.encrypt_tables:
         name, end = names.of(encrypt.table_id), " (final)" if encrypt.is_final else ""
         yield _action("encrypt rows of", name + end, table=name, final=encrypt.is_final)
+    for comparison_id in entry.comparison_ids:
+        yield _action("compare replicas", f"(comparison {comparison_id:016x})", comparison=f"{comparison_id:016x}")
     for command in entry.catalog_commands:
         yield _catalog_action(command, names)
     for step_of_stream in entry.stream_commands:

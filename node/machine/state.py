@@ -79,6 +79,8 @@ class PartitionState:
         self._hybrid_clock = hybrid_clock
         # Returns all states on this store. A batch written in mid-turn must include the applied index of each.
         self.sharing_batch: Callable[[], list[PartitionState]] = lambda: [self]
+        # By comparison id: a callback for when the store shows exactly the entries up to the one with that id.
+        self.awaited_comparisons: dict[int, Callable[[], None]] = {}
         self._applied_key = keyspace.applied_key(group_id)
         record = store.get(Family.META, self._applied_key)
         applied = keyspace.decode_applied(record)
@@ -175,12 +177,16 @@ class PartitionState:
         return result
 
     def _finish_records(self, entry: log_pb2.LogEntry) -> None:
-        """Discard the cached vectors that an applied entry has outdated, and finish its drops."""
+        """Discard the cached vectors that an applied entry has outdated, finish its drops and start its comparisons."""
         self.vector_blocks.note_feeds(entry.feeds)
         for drop in entry.drop_tables:
             self.vector_blocks.note_change(*keyspace.table_range(drop.table_id))
             if self.lineage.is_shared:
                 self._finish_drop(drop.table_id)
+        for comparison_id in entry.comparison_ids:
+            if comparison_id in self.awaited_comparisons:
+                self.write_batch_now()
+                self.awaited_comparisons.pop(comparison_id)()
 
     def _finish_drop(self, table_id: int) -> None:
         """Delete a dropped table's whole key range, once every partition with the same rows prefix has dropped it.

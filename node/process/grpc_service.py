@@ -22,6 +22,7 @@ from node.hosting.host import NodeHost
 from node.machine.history import History
 from node.membership.service import MembershipService
 from node.monitoring import raft_report, transaction_report
+from node.monitoring.comparison import ComparisonService
 from node.sessions.router import QUEUED_BYTES_MAX, RouterSession
 from node.splitting.service import SplitService
 from node.storage.replica_sizes import Size
@@ -94,6 +95,7 @@ class NodeService:
         self._first_directories = first_directories
         self.membership = MembershipService(host, cluster_id, self._commit)
         self.splitting = SplitService(host, self._commit)
+        self._comparisons = ComparisonService(host, cluster_id, clock)
 
     def handlers(self) -> list[grpc.GenericRpcHandler]:
         """Return the gRPC handlers to register with the server."""
@@ -122,6 +124,7 @@ class NodeService:
                     services.ADMIN_FINISH_UPGRADE: (data_pb2.FinishUpgradeRequest.FromString, self.finish_upgrade),
                     services.ADMIN_TRANSACTIONS: (data_pb2.TransactionsRequest.FromString, self.transactions),
                     services.ADMIN_RAFT: (data_pb2.RaftRequest.FromString, self.raft),
+                    services.ADMIN_COMPARE: (data_pb2.CompareRequest.FromString, self._comparisons.compare),
                     services.CONTROL_REPORT: (data_pb2.NodeReport.FromString, report),
                 }
             ),
