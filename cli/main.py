@@ -80,7 +80,7 @@ COMMANDS = {
         Command(
             "inspect",
             "cli.inspection.commands:app",
-            "Inspect Raft's logs and elections, and the data of stopped nodes (read-only).",
+            "Inspect Raft's logs and elections, compare replicas, and read stopped nodes' data.",
         ),
     ),
     "Work with data": (

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 
 from google.protobuf.message import DecodeError
 
+from cli.inspection.names import Names
 from cli.inspection.reading import Gap, SalvageReader
 from cli.inspection.replicas import Entry, Location, read_applied, read_location, read_log
 from cli.inspection.transactions import read_transactions
@@ -19,7 +20,7 @@ from node.storage import keyspace
 from node.storage.shared_rows import tables_section, tokens_section
 from replication.log.records import REGULAR
 from replication.ports import Family
-from wire import data_pb2, log_pb2
+from wire import catalog_pb2, data_pb2, log_pb2
 
 DIFFERENCES_MAX = 1000
 
@@ -29,14 +30,16 @@ class Difference:
     """A row that differs between two replicas. `key` is its logical key."""
 
     key: bytes
+    # The node with whose replica the row was compared.
+    reference: str
     # None if the replica does not have the row.
-    value: bytes | None
-    other_value: bytes | None
+    reference_bytes: int | None
+    size_bytes: int | None
 
 
 @dataclass(slots=True)
 class Comparison:
-    """The result of comparing a replica with the one that has the highest applied index."""
+    """The result of comparing a replica with the reference replica or, on a running cluster, with the majority."""
 
     applied_index: int
     rows: int = 0
@@ -49,10 +52,35 @@ class Comparison:
     damaged: list[tuple[bytes, bytes | None]] = field(default_factory=list)
     # The reasons why parts of the replicas were not compared.
     unknown: list[str] = field(default_factory=list)
+    # The number of differences beyond DIFFERENCES_MAX.
+    unlisted: int = 0
+    # Whether it differs from a majority of the replicas that agree with each other.
+    is_outvoted: bool = False
 
     @property
     def agrees(self) -> bool:
         return not (self.differences or self.entries or self.unknown)
+
+
+@dataclass(slots=True)
+class PartitionComparison:
+    """The results for a partition's replicas, by node. Stopped replicas have a `reference`, which has no result."""
+
+    partition: int
+    replicas: dict[str, Comparison]
+    is_running: bool = False
+    reference: str | None = None
+    applied_index: int = 0
+    names: Names = field(default_factory=lambda: Names(catalog_pb2.Catalog()))
+
+    @property
+    def agrees(self) -> bool:
+        return bool(self.replicas) and all(found.agrees for found in self.replicas.values())
+
+    @property
+    def remaining(self) -> list[str]:
+        """The nodes for which nothing has prevented the comparison so far."""
+        return [node for node, found in self.replicas.items() if not found.unknown]
 
 
 class _UnappliedWrites:
@@ -106,11 +134,25 @@ class _UnappliedWrites:
         return table == keyspace.OWN_RECORDS or table in self.dropped or item_key in self.keys or has_moved
 
 
-def most_advanced(stores: Mapping[str, SalvageReader], partition: int) -> str:
-    return max(stores, key=lambda name: read_applied(stores[name], partition).applied_index)
+def compare_stores(stores: Mapping[str, SalvageReader], partition: int) -> PartitionComparison:
+    """Compare the replicas with one that has the highest applied index, preferably one in the majority."""
+    applied = {node: read_applied(store, partition).applied_index for node, store in stores.items()}
+    newest, results = max(applied.values(), default=0), []
+    for reference in (node for node in stores if applied[node] == newest):
+        others = [node for node in stores if node != reference]
+        replicas = {node: compare(stores[reference], stores[node], partition, reference) for node in others}
+        results.append(PartitionComparison(partition, replicas, reference=reference, applied_index=newest))
+        agreeing = [found for found in replicas.values() if found.agrees]
+        if 2 * (1 + len(agreeing)) > len(stores):
+            # A replica that is behind may have skipped the very rows that differ, so it cannot outvote another.
+            has_majority = 2 * (1 + sum(found.applied_index == newest for found in agreeing)) > len(stores)
+            for found in replicas.values():
+                found.is_outvoted = has_majority and bool(found.differences or found.entries)
+            return results[-1]
+    return results[0] if results else PartitionComparison(partition, {})
 
 
-def compare(reference: SalvageReader, other: SalvageReader, partition: int) -> Comparison:
+def compare(reference: SalvageReader, other: SalvageReader, partition: int, reference_node: str = "") -> Comparison:
     """Compare `other` with `reference`, whose applied index must be at least as high."""
     newest = read_applied(reference, partition).applied_index
     applied = read_applied(other, partition).applied_index
@@ -131,7 +173,7 @@ def compare(reference: SalvageReader, other: SalvageReader, partition: int) -> C
     # HISTORY and OUTBOX can change with every entry, so compare them only at equal applied indexes.
     for family in (Family.DATA, Family.HISTORY, Family.OUTBOX) if written is None else (Family.DATA,):
         rows = _rows(reference, partition, family, found)
-        _compare_rows(rows, _rows(other, partition, family, found), written, found)
+        _compare_rows(rows, _rows(other, partition, family, found), written, found, reference_node)
         if len(found.differences) >= DIFFERENCES_MAX:
             found.unknown.append(f"the comparison stopped after {DIFFERENCES_MAX} differences")
             break
@@ -219,6 +261,7 @@ def _compare_rows(
     other_rows: Iterator[tuple[bytes, bytes]],
     written: _UnappliedWrites | None,
     found: Comparison,
+    reference_node: str,
 ) -> None:
     for key, value, other_value in _merged(rows, other_rows):
         if written is not None and written.may_differ(key):
@@ -228,7 +271,8 @@ def _compare_rows(
             continue
         found.rows += 1
         if value != other_value:
-            found.differences.append(Difference(key, value, other_value))
+            sizes = [None if stored is None else len(stored) for stored in (value, other_value)]
+            found.differences.append(Difference(key, reference_node, *sizes))
             if len(found.differences) >= DIFFERENCES_MAX:
                 return
 

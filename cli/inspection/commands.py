@@ -1,14 +1,15 @@
 """`trizone inspect`: read the stores of stopped nodes.
 
-Invariants: nothing in the data directory is changed, and only `raft` accepts running nodes. Damage is reported where it
-occurs. The exit code is 1 if anything is unreadable or if replicas differ.
+Invariants: no stopped node's data is changed, and only `raft` and `compare` accept running nodes. Damage is
+reported where it occurs. The exit code is 1 if anything is unreadable or if replicas differ.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
+from dataclasses import replace
 from itertools import islice
 from pathlib import Path
 from typing import Annotated, Any
@@ -20,7 +21,7 @@ from cli.completion import complete_partition, completer_for, data_folder
 from cli.console import clock_time, note, out, say, show
 from cli.inspection import agreement
 from cli.inspection.actions import time_text
-from cli.inspection.comparisons import comparison_document, comparison_lines
+from cli.inspection.comparisons import partition_document, partition_lines
 from cli.inspection.entries import actions_of
 from cli.inspection.group import FolderFirstGroup
 from cli.inspection.listings import (
@@ -36,7 +37,16 @@ from cli.inspection.raft import read_partition
 from cli.inspection.reading import SalvageReader
 from cli.inspection.replicas import Entry, Missing, partitions_in, read_applied, read_log, read_replica
 from cli.inspection.rows import Row, ids_of, read_rows
-from cli.inspection.stores import ignore_damage, names_for, node_folders, open_node_store, open_replica_stores
+from cli.inspection.running import compare_running
+from cli.inspection.stores import (
+    ignore_damage,
+    is_stopped,
+    names_for,
+    newest_catalog,
+    node_folders,
+    open_node_store,
+    open_replica_stores,
+)
 from cli.inspection.transactions import read_transactions, transaction_document, transaction_line
 from cli.options import DataOption, JsonOption
 from cli.raft import log_table
@@ -49,7 +59,7 @@ app = typer.Typer(
     name="inspect",
     cls=FolderFirstGroup,
     no_args_is_help=True,
-    help="Inspect Raft's logs and elections, and the data of stopped nodes (read-only).",
+    help="Inspect Raft's logs and elections, compare replicas, and read stopped nodes' data.",
 )
 
 
@@ -284,38 +294,57 @@ def catalog(name: NodeArgument, data: DataOption = DEFAULT_FOLDER, as_json: Json
 
 
 @app.command()
-def compare(partition: AnyPartitionArgument, data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
-    """Compare the replicas of a partition, each up to its applied index.
+def compare(
+    partition: Annotated[
+        int | None,
+        typer.Argument(
+            metavar="[PARTITION]",
+            min=0,
+            help="Partition number (0 is the catalog; default: all partitions).",
+            autocompletion=complete_partition,
+        ),
+    ] = None,
+    data: DataOption = DEFAULT_FOLDER,
+    as_json: JsonOption = False,
+) -> None:
+    """Compare the data of a partition's replicas, on a running or a stopped cluster.
 
-    The exit code is 1 if the replicas do not agree.
+    The exit code is 1 if the replicas do not agree, or if one could not be compared.
 
+    Example: trizone inspect compare
     Example: trizone inspect compare 3
     """
+    documents = []
+    for result in _compare_stopped(data, partition) if is_stopped(data) else compare_running(data, partition):
+        documents.append(partition_document(result))
+        if not as_json:
+            say("\n".join(partition_lines(result, ClusterFolder(data).option)))
+    failed = [str(document["partition"]) for document in documents if not document["agrees"]]
+    if as_json:
+        _print(documents if partition is None else documents[0], indent=True)
+    elif partition is None:
+        say(
+            f"partitions that differ or were not fully compared: {', '.join(failed)}"
+            if failed
+            else "all replicas agree"
+        )
+    _fail_if(bool(failed))
+
+
+def _compare_stopped(data: Path, partition: int | None) -> Iterator[agreement.PartitionComparison]:
     with ExitStack() as views:
-        stores = open_replica_stores(data, partition, views)
-        if len(stores) < 2:
+        held = open_replica_stores(data, views)
+        stores = held.get(partition or 0, {})
+        if partition is not None and len(stores) < 2:
             where = f"only {next(iter(stores))} holds" if stores else "no node in this data directory holds"
             raise CommandError(
                 f"{where} a replica of partition {partition}",
                 hint=f"{TRIZONE} inspect nodes{ClusterFolder(data).option}",
             )
-        reference = agreement.most_advanced(stores, partition)
-        names = names_for(data, stores[reference])
-        found = {
-            name: agreement.compare(stores[reference], store, partition)
-            for name, store in stores.items()
-            if name != reference
-        }
-        newest = read_applied(stores[reference], partition).applied_index
-    if as_json:
-        replicas = [comparison_document(name, one, names) for name, one in found.items()]
-        _print({"reference": reference, "applied_index": newest, "replicas": replicas}, indent=True)
-    else:
-        say(f"{reference} has the highest applied index ({newest}) and is the reference")
-        for name, one in found.items():
-            for line in comparison_lines(reference, name, one, names):
-                say(line)
-    _fail_if(not all(one.agrees for one in found.values()))
+        names = Names(newest_catalog(data))
+        known = {0, *held, *(placed.id for placed in names.catalog.partitions)}
+        for number in sorted(known) if partition is None else [partition]:
+            yield replace(agreement.compare_stores(held.get(number, {}), number), names=names)
 
 
 def _require(view: SalvageReader, data: Path, name: str, partition: int) -> None:

@@ -105,15 +105,26 @@ def _decrypted(view: RocksView, data: Path, name: str, folder: Path) -> StoreRea
         raise CannotDecrypt(f"cannot decrypt the data of {name}: {error}", hint=hint) from error
 
 
-def open_replica_stores(data: Path, partition: int, views: ExitStack) -> dict[str, SalvageReader]:
-    """Open the stores of the current nodes that hold a partition, until `views` is closed. Raises CommandError."""
-    found, removed = {}, ClusterFolder(data).members().removed_nodes
+def open_replica_stores(data: Path, views: ExitStack) -> dict[int, dict[str, SalvageReader]]:
+    """Open the current nodes' stores until `views` is closed, and group them by partition. Raises CommandError."""
+    found: dict[int, dict[str, SalvageReader]] = {}
+    removed = ClusterFolder(data).members().removed_nodes
     for name in node_folders(data):
         if not is_set_aside(name) and name not in removed:
             view = views.enter_context(open_node_store(data, name))
-            if partition in partitions_in(view) and partition not in retired_in(view):
-                found[name] = view
+            for partition in set(partitions_in(view)).difference(retired_in(view)):
+                found.setdefault(partition, {})[name] = view
     return found
+
+
+def is_stopped(data: Path) -> bool:
+    """Whether the directory holds stores, none of which is in use. It holds none if the nodes run elsewhere."""
+    try:
+        return all(lock_holder(folder) is None for folder in node_folders(data).values())
+    except CommandError:
+        if ClusterFolder(data).exists:
+            return False
+        raise
 
 
 def names_for(data: Path, view: SalvageReader) -> Names:

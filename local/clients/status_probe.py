@@ -10,8 +10,10 @@ import threading
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from typing import Any
 
 import grpc
+from google.protobuf.message import Message
 
 from local.data_dir.folder import ClusterFolder
 from runtime.listening import reachable_host
@@ -125,6 +127,13 @@ class NodeProbe:
         for reply in replies.values():
             history.add(reply)
         return replies
+
+    def call(self, node_id: str, path: str, request: Message, reply_type: type[Message], timeout_s: float) -> Any:
+        """Call one node. Returns its reply, or a string that says why there is none."""
+        if node_id not in self._channels:
+            return "not a node of the cluster"
+        future = self._channels[node_id].start(path, request, reply_type, timeout_s)
+        return node_reply(future, node_id, self._cluster_id)
 
     def _query(self, node_ids: Iterable[str], timeout_s: float) -> list[NodeResponse]:
         waiting = {
