@@ -71,7 +71,7 @@ def cluster() -> QuietCluster:
 def put(cluster: QuietCluster, first: int, count: int) -> None:
     """Put items one at a time through the leader, and assert that each is acknowledged."""
     # These nodes have no catalog to wait for after a recovery.
-    host = cluster.process(cluster.leader(GROUP)).host
+    host = cluster.leader(GROUP).host
     host.confirm_catalog(host.terms_awaiting_catalog())
     fake_router = cluster.fake_router(cluster.leader(GROUP))
     for number in range(first, first + count):
