@@ -100,7 +100,9 @@ dashboards:
       - title: Replicas being rebuilt
         about: These replicas do not count towards a majority yet, so one more failure makes their partition unavailable.
         bad_above: 1
-        queries: {"{{process}}": sum by (process) (trizone_node_rebuilding)}
+        queries:
+          "{{process}}": sum by (process) (trizone_node_rebuilding)
+          "{{process}} had diverged": sum by (process) (trizone_node_diverged)
       - title: Global index backlog
         queries: {"{{partition}}": sum by (partition) (trizone_index_backlog_records)}
       - title: Age of the oldest change in the index backlog

@@ -121,7 +121,7 @@ class Process(Incarnation):
             randomness=random.Random(self._randomness.random()),
             metrics=machine.metrics,
             stop_process=self._stop,
-            keep_copy=lambda: f"{self.node_id}.damaged",
+            keep_copy=machine.keep_copy,
         )
         self.directories = FirstDirectories(self.node_id, machine.founders, self.store, self._stop)
         self.host.space.gauge = Gauge(self.node_id, lambda: machine.free_bytes, total_bytes=lambda: machine.disk_bytes)
@@ -312,6 +312,8 @@ class Machine:
         self.stalled_until = -math.inf
         self.slow_sync_s = SLOW_SYNC_S
         self.crashes = self._boots = 0
+        # No run reads the copy of a store with a diverged replica, so only its name exists.
+        self.keep_copy: Callable[[], str] | None = lambda: f"{node_id}.damaged"
         self.on_start: list[Callable[[Process], None]] = []
         self.on_crash: list[Callable[[Process], None]] = []
         self.on_retired: Callable[[], object] = lambda: None

@@ -92,7 +92,7 @@ class Faults:
             Fault.LOST_DISK: self._lose_disk,
             Fault.FORGETFUL_DISKS: self._roll_back_disks,
             Fault.POWER_CUT: lambda: self._power_cuts.cut(self._victim()),
-            Fault.SILENT_LOSS: self._power_cuts.lose_silently,
+            Fault.SILENT_LOSS: lambda: self._power_cuts.lose_silently(self._victim()),
             Fault.LOST_MACHINE: lambda: self._lost_disks.lose_machine(self._victim()),
             Fault.EMPTIED_FOUNDERS: self._empty_founders,
             Fault.LOW_SPACE: self._take_space,

@@ -7,13 +7,15 @@ syncs and roll back the file SYNCED too, so only the replicas can notice the los
 from __future__ import annotations
 
 import random
+from functools import partial
 
 from simulation.cluster.assembly import Cluster
 from simulation.cluster.process import Machine
 
-# The longest time for which writes stay unwritten, and the longest delays before the restart.
+# Limits of the time for which writes have not reached the disk, and ranges of the delay before a restart.
 _UNWRITTEN_S = (0.05, 0.5, 3.0)
-_RESTART_S = (0.1, 0.1, 2.5)
+_RESTART_S = ((0.01, 0.1), (0.1, 1.0), (1.0, 2.5))
+_CRASH_PROBABILITY = 0.5
 
 
 class PowerCuts:
@@ -24,19 +26,27 @@ class PowerCuts:
 
     def cut(self, first: Machine) -> None:
         """Cut the power of `first`, and perhaps of one or all other machines."""
-        others = [machine for machine in self._cluster.machines.values() if machine is not first]
-        self._roll_back([first, *self._rng.sample(others, self._rng.choice((0, 1, len(others), len(others))))])
+        rng, others = self._rng, [machine for machine in self._cluster.machines.values() if machine is not first]
+        for victim in (first, *rng.sample(others, rng.choice((0, 1, len(others), len(others))))):
+            self._roll_back(victim, rng.uniform(0.0, rng.choice(_UNWRITTEN_S)), rng.uniform(*rng.choice(_RESTART_S)))
 
-    def lose_silently(self) -> None:
-        """Cut the power of all machines, once in a run."""
-        if not self._cluster.checks.may_diverge:
-            self._cluster.checks.allow_divergence()
-            self._roll_back(list(self._cluster.machines.values()))
+    def lose_silently(self, survivor: Machine) -> None:
+        """Once in a run, cut the power of all machines. `survivor` keeps its writes, and often returns last."""
+        if self._cluster.checks.may_diverge:
+            return
+        self._cluster.checks.allow_divergence()
+        rng, others = self._rng, [machine for machine in self._cluster.machines.values() if machine is not survivor]
+        for victim in others:
+            self._roll_back(victim, rng.uniform(0.0, _UNWRITTEN_S[-1]), rng.uniform(*_RESTART_S[0]))
+        down_s = rng.uniform(*rng.choice(_RESTART_S))
+        self._roll_back(survivor, 0.0, down_s)
+        if rng.random() < _CRASH_PROBABILITY:
+            # The survivor then campaigns with its old log.
+            self._cluster.world.at(down_s, partial(rng.choice(others).crash, power_loss=False, restart_after_s=down_s))
 
-    def _roll_back(self, victims: list[Machine]) -> None:
-        rng, world = self._rng, self._cluster.world
-        for victim in victims:
-            moment = max(self.earliest_s, world.now - rng.uniform(0.0, rng.choice(_UNWRITTEN_S)))
-            world.trace_event(f"{victim.node_id} loses power, and its writes since {moment:.6f}")
-            self._cluster.checks.forget_since(moment)
-            victim.continue_with(victim.reboot(moment), rng.uniform(0.01, rng.choice(_RESTART_S)), is_replaced=False)
+    def _roll_back(self, victim: Machine, lost_s: float, down_s: float) -> None:
+        world = self._cluster.world
+        moment = max(self.earliest_s, world.now - lost_s)
+        world.trace_event(f"{victim.node_id} loses power, and its writes since {moment:.6f}")
+        self._cluster.checks.forget_since(moment)
+        victim.continue_with(victim.reboot(moment), down_s, is_replaced=False)

@@ -1,4 +1,4 @@
-"""A power cut of all nodes, whose disks lose writes that they had reported as synced."""
+"""A power cut of all nodes, whose disks lose their latest writes."""
 
 from __future__ import annotations
 
@@ -7,12 +7,14 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+from urllib.request import urlopen
 
 import pytest
 from in_process_cli import run_on
 from table_builder import create_table
 
 from testbed.harness.cluster import LocalCluster
+from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 
@@ -73,3 +75,63 @@ def test_cluster_recovers_and_reports_the_loss_when_all_disks_lose_synced_writes
     create_table(client, "others")
     cluster.kill("n2")
     assert numbers_in(client) == found | set(range(1000, 1030))
+
+
+def cut_power(cluster: LocalCluster, log_sizes: dict[str, int]) -> None:
+    for name in ("r1", "n1", "n2", "n3"):
+        cluster.kill(name)
+    for node, size in log_sizes.items():
+        os.truncate(log_of(cluster, node), size)
+
+
+def start_with_lost_writes(cluster: LocalCluster) -> tuple[Any, dict[str, int]]:
+    """Write items, and return a client and the sizes that the logs of n1 and n2 had after the first KEPT."""
+    client = cluster.dynamodb(retries=True)
+    create_table(client, TABLE)
+    put(client, first=0, count=KEPT)
+    cluster.wait_whole()
+    log_sizes = {node: log_of(cluster, node).stat().st_size for node in ("n1", "n2")}
+    put(client, first=KEPT, count=10)
+    cluster.wait_whole()
+    return client, log_sizes
+
+
+def test_cluster_without_syncs_recovers_after_a_new_boot_but_not_after_a_kill_or_a_stop(make_cluster, monkeypatch):
+    monkeypatch.setenv("TRIZONE_BOOT_ID", "first")
+    cluster = make_cluster(overrides={"partitions": {"count": 1}, "durability": "os"})
+    cut_power(cluster, {})
+    cluster.start()
+    cluster.stop()
+    monkeypatch.setenv("TRIZONE_BOOT_ID", "second")
+    cluster.start()
+    client, log_sizes = start_with_lost_writes(cluster)
+    assert "may be missing" not in run_on(cluster, "status").out
+
+    cut_power(cluster, log_sizes)
+    monkeypatch.setenv("TRIZONE_BOOT_ID", "third")
+    cluster.start()
+    put(client, first=KEPT + 10, count=1)
+    # The recovery uses the log of n3, which has every write.
+    assert numbers_in(client) == set(range(KEPT + 11))
+    assert "partition 1: writes since 20" in run_on(cluster, "status").out
+
+
+def test_replica_that_the_majority_contradicts_is_set_aside_and_rebuilt(make_cluster):
+    cluster = make_cluster(overrides={"partitions": {"count": 1}, "durability": "os"})
+    client, log_sizes = start_with_lost_writes(cluster)
+    cut_power(cluster, log_sizes)
+    cluster.supervisor.start_some(["n1", "n2", "r1"])
+    put(client, first=1000, count=1)
+    cluster.start_process("n3")
+    report = "partition 1 on node n3 disagreed with the majority: it was replaced"
+    wait_until(lambda: report in run_on(cluster, "status").out or None, timeout_s=30, what="the status reports n3")
+    cluster.wait_whole()
+
+    assert "partition 1: writes since 20" in run_on(cluster, "status").out
+    metrics = f"http://127.0.0.1:{cluster.settings.node('n3').metrics_port}/metrics"
+    assert 'trizone_node_diverged{partition="1"} 1.0' in urlopen(metrics, timeout=10).read().decode()
+    assert run_on(cluster, "inspect", "compare").code == 0
+    (copy,) = (cluster.data / "nodes").glob("n3.damaged-*")
+    assert f'"{KEPT + 9}"' in run_on(cluster, "inspect", "items", copy.name, "1").out
+    cluster.kill("n1")
+    assert numbers_in(client) == {*range(KEPT), 1000}

@@ -146,6 +146,7 @@ def test_prometheus_alerts_stay_silent_when_healthy_and_fire_on_failures(render,
         'trizone_router_requests_total{%s,error="ServiceUnavailable"}': "0+0x30 0+9x30",
         **{f'trizone_node_peers{{%s,az="{az}"}}': "2+0x30 stale" if az == "c" else "2+0x60" for az in "abc"},
         'trizone_node_follower_lag_entries{%s,follower="n4"}': "5+0x30 20000+0x30",
+        'trizone_node_diverged{%s,partition="1"}': "0+0x30 1+0x30",
         'kubelet_volume_stats_available_bytes{%s,persistentvolumeclaim="data-node-a-0"}': "50+0x30 5+0x30",
         'kubelet_volume_stats_capacity_bytes{%s,persistentvolumeclaim="data-node-a-0"}': "100+0x60",
     }

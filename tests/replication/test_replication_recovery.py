@@ -200,7 +200,7 @@ def test_raft_group_recovers_from_one_lost_disk_and_two_truncated_logs(cluster: 
     [
         pytest.param({"n1": lose_tail, "n2": lose_tail}, id="the third voter is down"),
         pytest.param({"n1": lose_tail, "n2": lose_disk, "n3": lose_disk}, id="two lost disks and a lost tail"),
-        pytest.param({"n1": lose_disk, "n2": lose_disk, "n3": MemoryStore.crash}, id="two lost disks, one intact"),
+        pytest.param({"n1": lose_disk, "n2": lose_disk, "n3": SimulatedStore.crash}, id="two lost disks, one intact"),
     ],
 )
 def test_no_leader_is_elected_if_committed_entries_may_be_lost(

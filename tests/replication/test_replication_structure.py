@@ -53,3 +53,7 @@ def test_a_deposed_leader_is_freed_without_the_garbage_collector(kind: Kind) -> 
         assert [part() for part in parts] == [None, None]
     finally:
         gc.enable()
+
+
+def test_replication_has_no_assert_statements_because_python_can_remove_them() -> None:
+    assert [path.name for path in SOURCES if any(isinstance(node, ast.Assert) for node in nodes(path))] == []

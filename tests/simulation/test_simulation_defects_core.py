@@ -14,9 +14,11 @@ from replication.log.journal import GroupJournal
 from replication.raft import leader
 from replication.raft.election import Election
 from replication.raft.engine import Engine
+from replication.raft.log_checks import LogChecks
 from replication.raft.members import Members
 from replication.raft.replica import RaftReplica
 from replication.raft.replicator import Replicator
+from simulation.cluster import process
 from simulation.run import run_seed
 from topology.base.quorum import is_quorum
 from topology.base.ring import PARTITIONS_MAX
@@ -123,15 +125,27 @@ def campaign_only_once(patch):
     patch.setattr(Election, "start_pre_vote", start_pre_vote)
 
 
+def ignore_the_boot_id(patch):
+    patch.setattr(process, "has_lost_power", lambda store, boot_id: False)
+
+
+def trust_terms_alone(patch):
+    patch.setattr(LogChecks, "is_enabled", property(lambda self: False, lambda self, value: None), raising=False)
+
+
+def elect_a_replica_with_another_history(patch):
+    patch.setattr(LogChecks, "accepts_vote", lambda self, voter, committed: True)
+
+
 DEFECTS = {
     count_unsynced_leader_copy: "which is synced only on",
     read_from_an_old_state: "was committed before it arrived",
     trust_leases_too_long: "may vote before that",
     forget_applied_index: "state differs between replicas",
     keep_deferred_rows_after_a_recovery: "a restart would change the rows",
-    apply_entries_before_their_commit: "has invalid indexes",
+    apply_entries_before_their_commit: "has invalid indexes|indexes are out of order",
     start_an_empty_disk_without_marks: "voted for|without committed entry|without a rebuild",
-    vote_twice: "voted for",
+    vote_twice: "voted for|the vote in term . changes",
     change_two_members_at_once: "was committed right after",
     count_only_the_new_voters_of_a_move: "which is synced only on",
     give_the_old_and_the_new_voter_a_vote_each: "with a majority healed",
@@ -139,6 +153,9 @@ DEFECTS = {
     move_a_parent_right_after_its_split: "before its child",
     leave_the_data_of_deleted_replicas: "that no replica uses|of which it has no replica",
     campaign_only_once: "with a majority healed",
+    ignore_the_boot_id: "without committed entry|was committed before it arrived|leads term|voted for",
+    trust_terms_alone: "replicas of group . differ|state differs|has replaced the later|not linearizable|never sent",
+    elect_a_replica_with_another_history: "has replaced the later|not linearizable",
 }
 # These only save time. If one stops finding its defect, the search continues from there.
 FIRST_SEEDS = {
