@@ -31,10 +31,10 @@ class CommittedEntry(NamedTuple):
 
     index: int  # type: ignore[assignment]  # hides the method tuple.index
     term: int
-    # 0 if the entry has been truncated.
+    # 0 if it is unknown.
     checksum: int
-    # The hybrid time of the sender's state.
-    applied_time: int
+    # The hybrid time of the sender's last write that is known to be committed.
+    write_time: int
 
 
 class Kind(enum.IntEnum):
@@ -279,7 +279,7 @@ def encode_into(frame: replication_pb2.PeerFrame, group: int, message: PeerMessa
         target.log_checksum = message.log_checksum
     if message.committed is not None:
         entry, target.missing_since_ms = target.committed, message.missing_since_ms
-        entry.index, entry.term, entry.checksum, entry.applied_time = message.committed
+        entry.index, entry.term, entry.checksum, entry.write_time = message.committed
     return size
 
 
@@ -321,11 +321,11 @@ def decode(source: replication_pb2.RaftMessage) -> PeerMessage:
         setattr(message, SEQUENCE_FIELDS[kind], source.sequence)
     if kind is Kind.VOTE_GRANTED:
         message.nonce, message.index = source.index, 0
-    if kind is Kind.APPEND:
+    if kind is Kind.APPEND or kind is Kind.SNAPSHOT_CHUNK:
         message.log_checksum = source.log_checksum
     elif kind not in _WITH_CHUNK and source.HasField("committed"):
         entry, message.missing_since_ms = source.committed, source.missing_since_ms
-        message.committed = CommittedEntry(entry.index, entry.term, entry.checksum, entry.applied_time)
+        message.committed = CommittedEntry(entry.index, entry.term, entry.checksum, entry.write_time)
     payloads = source.payloads[:]
     if payloads and kind is Kind.APPENDS:
         message.payloads = payloads

@@ -50,7 +50,7 @@ from topology.placement.splits import has_plans
 from wire import catalog_pb2, data_pb2, log_pb2
 from wire.detours import Detours
 from wire.http2.unary import UnaryChannel
-from wire.levels import DISK_SPACE_LEVEL, LEVEL, REPORT_STREAMS_LEVEL
+from wire.levels import DISK_SPACE_LEVEL, LEVEL, LOG_CHECKS_LEVEL, REPORT_STREAMS_LEVEL
 
 log = get_logger()
 
@@ -342,6 +342,15 @@ class TableDaemon:
         partition = self._host.replicas.get(CATALOG_PARTITION)
         return partition is not None and partition.group.is_ready_leader
 
+    def _has_lost_versions(self) -> bool:
+        """Whether a node uses a later catalog than this leader has, so that the catalog has silently lost changes."""
+        own = self._host.manager.catalog.replicated
+        versions = [
+            self._host.catalog_version,
+            *(one.catalog_version for one in self._book.alive(self._clock.monotonic())),
+        ]
+        return own is not None and own.catalog.version < max(versions) and own.catalog.catalog.level >= LOG_CHECKS_LEVEL
+
     def _decide(self) -> None:
         if not self._leads_catalog():
             self._book = ReportBook()
@@ -349,7 +358,10 @@ class TableDaemon:
             self._coordinator = steps.EncryptionCoordinator(self.encryption.secret_of)
             return
         catalog = self._host.catalog
-        if catalog is not None:
+        if self._has_lost_versions():
+            skip = catalog_pb2.CatalogCommand(skip_forgotten=catalog_pb2.SkipForgotten())
+            self._propose_once(CATALOG_PARTITION, log_pb2.LogEntry(catalog_commands=[skip]))
+        elif catalog is not None:
             now = self._clock.monotonic()
             commands = list(split_commands(catalog, self._book.alive(now)))
             commands += granted_splits(catalog, self._book.alive(now))

@@ -47,7 +47,8 @@ class ColocatedReads:
         if replica is None or replica.leadership is None or table_id in replica.state.dropped_tables:
             return None
         key = keyspace.item_key(table_id, item_key)
-        if replica.state.lineage.has_moved(item_key) or replica.lacks_split or not replica.leadership.is_settled(key):
+        may_have_moved = replica.lacks_split or replica.awaits_catalog or replica.state.lineage.has_moved(item_key)
+        if may_have_moved or not replica.leadership.is_settled(key):
             return None
         self._partitions.add(partition)
         try:

@@ -72,7 +72,7 @@ class NodeHost:
         self.memory = NodeWrites(settings.requests_bytes)
         self.transactions = TransactionStatistics(clock.wall_ms)
         self.space = DiskSpace(settings.node_id, clock.monotonic)
-        self._known_catalog = KnownCatalog()
+        self._known_catalog = KnownCatalog(clock.monotonic())
         self.directory = NodeDirectory(settings.node_id, settings.address, settings.founders, store)
         self._links, self._loop = links, loop
         self._monotonic = clock.monotonic

@@ -59,7 +59,8 @@ class ReplicaManager:
     def _enable_features(self, replica: Replica) -> None:
         replica.transfer.can_check = self.level >= TRANSFER_CHECK_LEVEL
         replica.group.election.may_refuse_temporarily = self.level >= HUNG_DISKS_LEVEL
-        replica.group.checks.is_enabled = self._checked_logs_before or self.level >= LOG_CHECKS_LEVEL
+        if self._checked_logs_before or self.level >= LOG_CHECKS_LEVEL:
+            replica.group.journal.use_checksums()
         if self.level >= SHARED_APPENDS_LEVEL:
             replica.group.share_appends(self._shared_appends.add)
 

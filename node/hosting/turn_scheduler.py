@@ -24,6 +24,7 @@ from replication.batching.appends import SharedAppends
 from replication.batching.heartbeats import ALL_GROUPS
 from replication.batching.read_rounds import ReadRounds
 from replication.messages import Message
+from topology.placement.assignment import CATALOG_PARTITION
 
 
 class Turns:
@@ -105,6 +106,8 @@ class Turns:
                 for waiting in (self.dirty, self.writing, self.committing):
                     waiting.discard(group_id)
         self._advance_groups(now)
+        if self.manager.catalog.is_withheld:
+            self.manager.catalog.release(self._groups.get(CATALOG_PARTITION), now)
         if self.manager.catalog.has_changed and self.manager.publish_catalog():
             self.kick()
         sessions, self._dirty_sessions = self._dirty_sessions, []

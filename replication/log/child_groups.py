@@ -30,7 +30,7 @@ def create_group(
 ) -> None:
     """Add to the batch an empty log that follows the parent's entry at (`index`, `term`)."""
     put_membership(store, group_id, first_membership(voters))
-    put_base(store, group_id, index, term)
+    put_base(store, group_id, index, term, parent.checksum_at(index))
     put_hard_state(store, group_id, term, None)
     inherit_mark(store, group_id, parent)
 

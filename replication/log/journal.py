@@ -8,7 +8,8 @@ Invariant: `durable_index` never includes an entry that no completed sync covers
 Records:
 - LOG `group(4) index(8)` -> `version(1) crc(4) term(8) payload`
 - META `h group(4)` -> `version(1) crc(4) term(8) vote`: the hard state
-- META `b group(4)` -> `version(1) crc(4) index(8) term(8)`: the base, which is the entry before the first one kept
+- META `b group(4)` -> `version(1) crc(4) index(8) term(8)`: the base, which is the entry before the first one kept.
+  From level 13 on, the entry's `checksum(4)` follows if it is known.
 - META `l group(4)` -> `version(1) crc(4) ms(8)`: the time since which writes may be missing
 """
 
@@ -36,6 +37,7 @@ from replication.log.records import (
     base_key,
     checksum_of,
     decode_base,
+    decode_base_checksum,
     decode_hard_state,
     decode_log_entry,
     decode_loss,
@@ -65,9 +67,9 @@ SEARCHED_BYTES_MAX: Final = 64 * 1024
 _NONE_REPLACED: Final = 1 << 62
 
 
-def put_base(store: Store, group_id: int, index: int, term: int) -> None:
+def put_base(store: Store, group_id: int, index: int, term: int, checksum: int = 0) -> None:
     key = base_key(group_id)
-    store.put(Family.META, key, seal(key, _BASE.pack(index, term)))
+    store.put(Family.META, key, seal(key, _BASE.pack(index, term) + checksum.to_bytes(4 if checksum else 0, "little")))
 
 
 def put_hard_state(store: Store, group_id: int, term: int, vote: str | None) -> None:
@@ -111,6 +113,9 @@ class GroupJournal(Journal):
             host.journal_changed(group_id)
         # After a recovery from quorum loss, the Unix time in ms since which writes may be missing. Otherwise 0.
         self.missing_since_ms = decode_loss(store.get(Family.META, loss_key(group_id)), group_id)
+        # Whether checksums of entries may be sent and stored, which needs level 13.
+        self.uses_checksums = False
+        self.base_checksum = decode_base_checksum(store.get(Family.META, base_key(group_id)), group_id)
         self._load()
         self._cache_ends()
         self.durable_index = self.last_index
@@ -160,9 +165,14 @@ class GroupJournal(Journal):
             raise broken(self._group_id, f"entry {index} is outside the log {self.first_index}..{self.last_index}")
         return self.entries[index - self.first_index].term
 
+    def use_checksums(self) -> None:
+        self.uses_checksums = True
+
     def checksum_at(self, index: int) -> int:
-        """The checksum of the entry at `index`, or 0 for the base, whose content is gone."""
-        return checksum_of(self.entries[index - self.first_index].command) if index > self.first_index else 0
+        """The checksum of the entry at `index`, or 0 if it is unknown or may not be used yet."""
+        if index == self.first_index:
+            return self.base_checksum
+        return checksum_of(self.entries[index - self.first_index].command) if self.uses_checksums else 0
 
     def has(self, index: int, term: int, checksum: int) -> bool:
         """Whether the log has this entry, counting the base. An unknown checksum matches any other."""
@@ -285,24 +295,24 @@ class GroupJournal(Journal):
         self._release(index)
         start, end = LOG_KEY.pack(self._group_id, 0), LOG_KEY.pack(self._group_id, index + 1)
         self._store.delete_range(Family.LOG, start, end)
-        put_base(self._store, self._group_id, index, term)
+        self.base_checksum = self.checksum_at(index)
+        put_base(self._store, self._group_id, index, term, self.base_checksum)
         self._fold_memberships(self.membership_at(index))
         self.payload_bytes -= sum(len(entry.command) for entry in self.entries[1 : entryTo + 1])
         self.entries[: entryTo + 1] = [LogEntry(b"\x01", index, term)]
         self._cache_ends()
 
-    def reset(self, index: int, term: int, membership: Membership) -> None:
+    def reset(self, index: int, term: int, membership: Membership, checksum: int = 0) -> None:
         """Restart the log after a snapshot at (`index`, `term`). Later entries are kept if the log has that entry."""
-        position = index - self.first_index
-        if 0 <= position < len(self.entries) and self.entries[position].term == term:
-            self.deleteEntriesTo(position)
+        if self.has(index, term, checksum):
+            self.deleteEntriesTo(index - self.first_index)
         else:
             self._release(index)
             self.deleteEntriesFrom(1)
             self.entries[0] = LogEntry(b"\x01", index, term)
             self._cache_ends()
-            self.payload_bytes = 0
-            put_base(self._store, self._group_id, index, term)
+            self.payload_bytes, self.base_checksum = 0, checksum
+            put_base(self._store, self._group_id, index, term, checksum)
             self._fold_memberships(membership)
             self.durable_index = index
         self._host.journal_changed(self._group_id)

@@ -143,8 +143,13 @@ def decode_base(record: bytes | None, group_id: int) -> tuple[int, int]:
     """Return the index and term of the log's base. Raises JournalCorrupt."""
     if record is None:
         return FIRST_POSITION
-    index, term = _POSITION.unpack(unseal(base_key(group_id), record))
+    index, term = _POSITION.unpack_from(unseal(base_key(group_id), record))
     return index, term
+
+
+def decode_base_checksum(record: bytes | None, group_id: int) -> int:
+    """Return the `checksum_of` the entry that is the log's base, or 0 if it is unknown. Raises JournalCorrupt."""
+    return 0 if record is None else int.from_bytes(unseal(base_key(group_id), record)[_POSITION.size :], "little")
 
 
 def decode_loss(record: bytes | None, group_id: int) -> int:

@@ -22,6 +22,7 @@ class AppendAction(enum.Enum):
     MATCHED = 2  # the log already matches the leader's up to `at_index`, and nothing is new
     APPEND = 3  # replace everything after (`at_index`, `log_term`) with `entries`
     CONFLICT = 4  # the leader contradicts the committed entry at `at_index`
+    BEHIND = 5  # the append ends before the base at `at_index`, which is committed, so nothing can be compared
 
 
 class AppendDecision(NamedTuple):
@@ -39,24 +40,26 @@ def check_append(
     log_term: int,
     entries: Sequence[LogEntry],
     log_checksum: int = 0,
+    base_checksum: int = 0,
 ) -> AppendDecision:
     """Compare an append of `entries` after (`index`, `log_term`) with `log`, whose first element is the base.
 
-    `log_checksum` is the checksum of the leader's entry at `index`, or 0 if it is unknown.
+    `log_checksum` is the checksum of the leader's entry at `index`, and `base_checksum` that of the base. Either is 0
+    if it is unknown.
     """
     base = log[0].index
     last = log[-1].index
+    if index + len(entries) < base:
+        return AppendDecision(AppendAction.BEHIND, base)
     if index < base:
-        # Everything up to the base is committed, so it matches the leader's log.
-        covered = min(base - index, len(entries))
-        entries = entries[covered:]
-        if index + covered < base:
-            entries = ()
-        index, log_term = base, log[0].term
+        at_base = entries[base - index - 1]
+        entries, log_term, log_checksum = entries[base - index :], at_base.term, checksum_of(at_base.command)
+        index = base
     if index > last:
         return AppendDecision(AppendAction.REJECT, index, retry_index=last + 1)
     previous = log[index - base]
-    if previous.term != log_term or (log_checksum and index > base and checksum_of(previous.command) != log_checksum):
+    checksum = checksum_of(previous.command) if index > base and log_checksum else base_checksum
+    if previous.term != log_term or (log_checksum and checksum not in (0, log_checksum)):
         if index <= commit_index:
             return AppendDecision(AppendAction.CONFLICT, index)
         return AppendDecision(AppendAction.REJECT, index, retry_index=_start_of_term(log, index - base, commit_index))

@@ -135,6 +135,7 @@ class Engine(syncobj.SyncObj):
         self._machine = parts.machine
         self._monotonic = parts.monotonic
         self._timeouts = timeouts
+        self._delayed_index = 0
         self._outbox = _Outbox()
         self._before_apply: Callable[[int, bytes], None] | None = None
         _CLOCK.set(parts.monotonic())
@@ -231,7 +232,7 @@ class Engine(syncobj.SyncObj):
         """Follow `leader`, and replace everything after the entry (`index`, `log_term`) with `entries`."""
         journal = self._journal
         removed, newest = journal.last_index - index, journal.last_term
-        if index < self.commit_index:
+        if index < self.known_commit_index:
             raise broken(self._group_id, f"{leader} would replace committed entry {index + 1}")
         oldest = journal.term_at(index + 1) if removed > 0 else newest
         append = {"type": "append_entries", "term": term, "commit_index": commit_index, "entries": entries}
@@ -272,7 +273,12 @@ class Engine(syncobj.SyncObj):
 
     def delay_commits_after(self, index: int) -> None:
         """Lower the commit index to `index` in order to delay commits. `index` must not be below the applied index."""
-        self.commit_index = index
+        self._delayed_index, self.commit_index = self.known_commit_index, index
+
+    @property
+    def known_commit_index(self) -> int:
+        """The commit index, including the commits that are delayed."""
+        return max(self.commit_index, self._delayed_index)
 
     def skip_to(self, index: int) -> None:
         """Treat everything up to `index` as committed and applied, after the state machine was replaced."""

@@ -8,6 +8,8 @@ reads (replication.raft.log_checks).
 
 from __future__ import annotations
 
+import math
+
 from replication.group import ReplicaParts
 from replication.invariants import broken
 from replication.log.journal import MEMBERSHIP
@@ -58,6 +60,12 @@ class Follower:
     def set_serves_reads(self, serves_reads: bool) -> None:
         self.serves_reads = serves_reads
 
+    def end(self) -> None:
+        """Leave the follower role, because this replica has been elected."""
+        self.release_commits(math.inf)
+        self.snapshot.abort()
+        self.has_conflict = False
+
     def confirms(self, leader: str, term: int) -> bool:
         """Whether this replica can confirm that it follows `leader` in `term`.
 
@@ -107,18 +115,21 @@ class Follower:
         return is_at_end and self._engine.follows(leader, term) and not self.snapshot.is_active
 
     def _append(self, leader: str, message: Message) -> None:
-        engine, term, now = self._engine, message.term, self._parts.monotonic()
+        engine, journal, term, now = self._engine, self._journal, message.term, self._parts.monotonic()
         self._election.heard_from_leader(now)
         if message.kind is Kind.HEARTBEAT:
             engine.accept_leader(leader, term)
             self._reject(leader, message, durable=True)
             return
         index, log_term, entries, checksum = message.index, message.log_term, message.entries, message.log_checksum
+        if checksum:
+            # The cluster has reached the level, even if this node has lost its record of that.
+            journal.use_checksums()
         if entries and not checksum and self._continues_log(leader, term, index, log_term):
             engine.append_to_end(entries, message.commit_index, now)
         else:
             action, index, log_term, retry_index, entries = check_append(
-                self._journal.entries, engine.commit_index, index, log_term, entries, checksum
+                journal.entries, engine.known_commit_index, index, log_term, entries, checksum, journal.base_checksum
             )
             if action is AppendAction.CONFLICT:
                 engine.accept_leader(leader, term)
@@ -127,6 +138,10 @@ class Follower:
             if action is AppendAction.REJECT:
                 engine.accept_leader(leader, term)
                 self._reject(leader, message, index=index, retry_index=retry_index, durable=True)
+                return
+            if action is AppendAction.BEHIND:
+                engine.accept_leader(leader, term)
+                self._acknowledge(leader, index, message.sent_at, is_compared=False)
                 return
             if action is AppendAction.MATCHED:
                 engine.accept_leader(leader, term, min(message.commit_index, index))
@@ -170,12 +185,15 @@ class Follower:
             self._engine.restart_election_timer(received_at)
         return True
 
-    def _acknowledge(self, leader: str, index: int, sent_at: float = 0.0) -> Message:
-        """Report, after the next sync, that the log matches the leader's up to `index`. Returns the response."""
+    def _acknowledge(self, leader: str, index: int, sent_at: float = 0.0, *, is_compared: bool = True) -> Message:
+        """Report, after the next sync, that the log matches the leader's up to `index`. Returns the response.
+
+        Without `is_compared`, that is only assumed because the entry is committed, and the leader checks it.
+        """
         term, is_rebuilding = self._engine.term, self._journal.is_rebuilding
         if is_rebuilding:
             self._rebuild.matched(term, index)
-        if self.matched_term != term:
+        if self.matched_term != term and is_compared and index >= self._engine.known_commit_index:
             self.matched_term, self.has_conflict = term, False
             self._checks.note_agreement(leader)
         response = Message(
@@ -185,8 +203,7 @@ class Follower:
             sent_at=sent_at,
             serves_reads=self.serves_reads,
             is_rebuilding=is_rebuilding,
-            # This replica may have acknowledged committed entries without comparing them, so the leader must.
-            committed=self._checks.describe(index) if index <= self._engine.commit_index else None,
+            committed=None if is_compared else self._checks.describe(index),
         )
         self._members.send(leader, response, durable=True)
         return response
@@ -218,7 +235,7 @@ class Follower:
         journal, entry = self._journal, message.committed
         if entry is None or not self._engine.follows(leader, message.term):
             return
-        if journal.has(entry.index, entry.term, entry.checksum) and entry.index <= self._engine.commit_index:
+        if journal.has(entry.index, entry.term, entry.checksum) and entry.index <= self._engine.known_commit_index:
             self.has_diverged = True
             journal.set_rebuild_mark(self._parts.randomness.getrandbits(64))
             journal.record_loss(message.missing_since_ms)
@@ -250,9 +267,11 @@ class Follower:
         engine, self._snapshot_rejection = self._engine, None
         if self._journal.is_rebuilding:
             self._request_rebuild(leader, chunk)
-        if chunk.index <= engine.commit_index:
+        if chunk.log_checksum:
+            self._journal.use_checksums()
+        if chunk.index <= engine.known_commit_index:
             self.snapshot.abort()
-            self._snapshot_response = leader, self._acknowledge(leader, engine.commit_index)
+            self._snapshot_response = leader, self._acknowledge(leader, engine.known_commit_index, is_compared=False)
             return
         response, installer = self.snapshot.stage(leader, chunk)
         self._members.send(leader, response)
@@ -262,7 +281,7 @@ class Follower:
                 raise broken(self._parts.group_id, f"the snapshot from {leader} has no membership")
             installer.commit(chunk.index)
             engine.events.record("snapshot", f"installed a snapshot from {leader}, up to entry {chunk.index:,}")
-            self._journal.reset(chunk.index, chunk.log_term, chunk.membership)
+            self._journal.reset(chunk.index, chunk.log_term, chunk.membership, chunk.log_checksum)
             self._members.follow_log()
             engine.skip_to(chunk.index)
             self._snapshot_response = leader, self._acknowledge(leader, chunk.index)
@@ -308,7 +327,7 @@ class Follower:
         """
         engine, leader = self._engine, self._engine.leader_id
         matched_index = self._rebuild.complete_index(engine.term, engine.applied_index)
-        if leader is None or matched_index is None:
+        if leader is None or matched_index is None or self.has_diverged:
             return
         # The lost disk may have stored a vote in this term. Recording a vote for the leader prevents a second vote.
         engine.set_term(engine.term, voted_for=leader)

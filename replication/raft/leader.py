@@ -43,7 +43,7 @@ class Leader:
         self._engine = engine
         self._members = members
         self._checks = checks
-        self.replicator = Replicator(parts, engine, members, checks)
+        self.replicator = Replicator(parts, engine, members)
         self._proposals: dict[int, ProposalCallback] = {}
         self._reads = ReadBarriers(last_rounds[0])
         self._read_retry_at = math.inf
@@ -116,6 +116,11 @@ class Leader:
         committed, is_accepted = response.committed, response.kind is Kind.APPEND_OK
         if committed is not None and self._checks.lacks(committed):
             self._on_conflict(progress, committed)
+            return
+        if is_accepted and response.index > self._journal.last_index:
+            # The follower has committed more than this log has, but cannot identify its entry before level 13.
+            self._checks.note_conflict(progress.peer, response.index)
+            self.replicator.distrust(progress)
             return
         if response.is_rebuilding or not (is_accepted or progress.is_trusted):
             self.replicator.distrust(progress)

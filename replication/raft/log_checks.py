@@ -9,8 +9,8 @@ a leader tells it to, and that leader has a quorum without it.
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
-from operator import attrgetter
+from bisect import bisect_right
+from itertools import islice
 
 from replication.group import ReplicaParts
 from replication.log.records import NO_OP, REGULAR
@@ -24,28 +24,33 @@ class LogChecks:
         self._machine = parts.machine
         self._engine = engine
         self._time_at_start = parts.machine.applied_time
-        # Set by the host from level 13 on. Until then, this replica sends no checksums.
-        self.is_enabled = False
         # The peers whose committed entries were last found to contradict this replica's log, or the reverse.
         self.disagreeing: set[str] = set()
 
     def describe(self, index: int) -> CommittedEntry | None:
         """Identify a committed entry of this log, so that another replica can check it."""
         journal = self._journal
-        if not self.is_enabled:
+        if not journal.uses_checksums:
             return None
-        return CommittedEntry(index, journal.term_at(index), journal.checksum_at(index), self._machine.applied_time)
+        write_time, engine = self._machine.applied_time, self._engine
+        for unapplied in range(engine.known_commit_index, engine.applied_index, -1):
+            if (command := journal.entries[unapplied - journal.first_index].command).startswith(REGULAR):
+                write_time = self._machine.time_of(command[1:])
+                break
+        return CommittedEntry(index, journal.term_at(index), journal.checksum_at(index), write_time)
 
     def newest_committed(self) -> CommittedEntry | None:
         """Identify the newest entry that is known to be committed.
 
         The commit index can lag, for example after a restart. But a leader appends nothing until its no-op is
-        committed, so a later entry of the same term proves that commit.
+        committed, so any other entry of the same term proves that commit.
         """
-        entries, index = self._journal.entries, self._engine.commit_index
-        start = bisect_left(entries, self._journal.last_term, lo=1, key=attrgetter("term"))
-        if start + 1 < len(entries) and entries[start].command.startswith(NO_OP):
-            index = max(index, entries[start].index)
+        index, is_proven = self._engine.known_commit_index, False
+        for entry in islice(reversed(self._journal.entries), self._journal.last_index - index):
+            if not entry.command.startswith(NO_OP):
+                is_proven = True
+            elif is_proven:
+                return self.describe(entry.index)
         return self.describe(index)
 
     def lacks(self, entry: CommittedEntry) -> bool:
@@ -60,7 +65,7 @@ class LogChecks:
         if committed is None:
             return True
         # A truncated entry cannot be compared. But times rise along a log, and this state is past that entry.
-        is_older = committed.index < self._journal.first_index and committed.applied_time > self._machine.applied_time
+        is_older = committed.index < self._journal.first_index and committed.write_time > self._machine.applied_time
         if is_older or self.lacks(committed):
             self.note_conflict(voter, committed.index)
             return False
@@ -81,6 +86,6 @@ class LogChecks:
         """
         machine = self._machine
         writes = [entry.command for entry in self._journal.entries if entry.command.startswith(REGULAR)]
-        shared = bisect_right(writes, lost.applied_time, key=lambda command: machine.time_of(command[1:]))
+        shared = bisect_right(writes, lost.write_time, key=lambda command: machine.time_of(command[1:]))
         time = machine.time_of(writes[shared - 1][1:]) if shared else self._time_at_start
-        return max(1, time >> 16) if time <= lost.applied_time else 1
+        return max(1, time >> 16) if time <= lost.write_time else 1

@@ -171,7 +171,7 @@ class Recovery:
     # ------------------------------------------------------------------ the election
     def prepare_campaign(self) -> None:
         """Move to a term far above every reported term, and require all votes in the next campaign."""
-        self._engine.set_term(max(report.term for report in self._reports.values()) + TERMS_SKIPPED)
+        self._engine.set_term(max(self._engine.term, *[one.term for one in self._reports.values()]) + TERMS_SKIPPED)
         self.cancel()
         self.is_unanimous_campaign = True
         text = "started a recovery, which needs every vote, because lost entries prevent an ordinary election"

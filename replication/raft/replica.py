@@ -357,10 +357,10 @@ class RaftReplica:
             self._campaign(is_transfer=True)
 
     def _become_leader(self, how: str) -> None:
-        self.follower.release_commits(math.inf)
-        self.follower.snapshot.abort()
+        self.follower.end()
         rebuilding_electors = self.recovery.complete() if self.recovery.is_unanimous_campaign else {}
-        self.engine.become_leader(how, self.election.candidacy.to_bytes(8, "little") if self.checks.is_enabled else b"")
+        nonce = self.election.candidacy.to_bytes(8, "little") if self.journal.uses_checksums else b""
+        self.engine.become_leader(how, nonce)
         self.leader = Leader(self.parts, self.engine, self.members, self.checks, rebuilding_electors, self._last_rounds)
         self.leader.replicator.send_heartbeats()
 

@@ -14,7 +14,6 @@ from replication.invariants import broken
 from replication.log.journal import MEMBERSHIP
 from replication.messages import SHARED_APPEND, Kind, Message
 from replication.raft.engine import Engine
-from replication.raft.log_checks import LogChecks
 from replication.raft.members import Members
 from replication.raft.progress import Progress, appends_replace_heartbeat, period_start
 from replication.raft.snapshot import SnapshotSenders
@@ -28,13 +27,12 @@ SHARED_ENTRY_BYTES_MAX: Final = 64 * 1024
 
 
 class Replicator:
-    def __init__(self, parts: ReplicaParts, engine: Engine, members: Members, checks: LogChecks) -> None:
+    def __init__(self, parts: ReplicaParts, engine: Engine, members: Members) -> None:
         """The log must end with the no-op entry of the new term."""
         self._parts = parts
         self._journal = parts.journal
         self._engine = engine
         self._members = members
-        self._checks = checks
         # Once this entry is applied, the state contains everything that earlier terms committed.
         self.noop_index = parts.journal.last_index
         self.followers: dict[str, Progress] = {}
@@ -205,7 +203,7 @@ class Replicator:
             return
         settings, has_sent = self._parts.settings, False
         # Once a probe has matched, every later append continues this leader's log, and needs no checksum.
-        checksum = self._checksum_at(progress.next_index - 1) if progress.is_probing else 0
+        checksum = journal.checksum_at(progress.next_index - 1) if progress.is_probing else 0
         while append := progress.next_append(
             journal.entries, engine.term, engine.commit_index, now, settings, checksum
         ):
@@ -213,9 +211,6 @@ class Replicator:
             has_sent = True
         if is_heartbeat and not has_sent:
             self._send_empty_append(progress, progress.next_index - 1, sent_at=now)
-
-    def _checksum_at(self, index: int) -> int:
-        return self._journal.checksum_at(index) if self._checks.is_enabled else 0
 
     def _send_empty_append(
         self, progress: Progress, index: int, *, sent_at: float = 0.0, is_commit_only: bool = False
@@ -229,7 +224,7 @@ class Replicator:
             commit_index=self._engine.commit_index,
             sent_at=sent_at,
             is_commit_only=is_commit_only,
-            log_checksum=0 if is_commit_only else self._checksum_at(index),
+            log_checksum=0 if is_commit_only else self._journal.checksum_at(index),
         )
         self._members.send(progress.peer, append)
 
@@ -271,7 +266,8 @@ class Replicator:
         if not snapshots.requested and snapshots.due_at == math.inf:
             return
         index, now = self._engine.applied_index, self._parts.monotonic()
-        started = snapshots.start_requested(index, journal.term_at(index), journal.membership_at(index), now)
+        term, checksum = journal.term_at(index), journal.checksum_at(index)
+        started = snapshots.start_requested(index, term, journal.membership_at(index), now, checksum)
         for peer in started:
             text = f"began to send {peer} a snapshot, because its own log no longer has the entries that {peer} needs"
             self._engine.events.record_attempt("snapshot", text)

@@ -72,10 +72,12 @@ class SnapshotSender:
         log_term: int,
         membership: Membership,
         now: float,
+        log_checksum: int = 0,
     ) -> None:
         self.index = index
         self.progress_at = now
         self._log_term = log_term
+        self._log_checksum = log_checksum
         self._membership = membership
         self._window_chunks = settings.snapshot_window_chunks
         # Totals so far, for progress reports.
@@ -109,6 +111,7 @@ class SnapshotSender:
                     term,
                     index=self.index,
                     log_term=self._log_term,
+                    log_checksum=self._log_checksum,
                     chunk_number=self._sent,
                     is_last_chunk=self._next_chunk is None,
                     chunk=chunk,
@@ -146,13 +149,21 @@ class SnapshotSenders:
         self.requested.add(peer)
         return True
 
-    def start_requested(self, index: int, log_term: int, membership: Membership, now: float) -> list[str]:
+    def start_requested(
+        self, index: int, log_term: int, membership: Membership, now: float, checksum: int = 0
+    ) -> list[str]:
         """Start the requested snapshots and return their recipients. The store must be applied to exactly `index`."""
         peers = sorted(self.requested)
         self.requested.clear()
         for peer in peers:
             self._senders[peer] = SnapshotSender(
-                self._machine, self._settings, index=index, log_term=log_term, membership=membership, now=now
+                self._machine,
+                self._settings,
+                index=index,
+                log_term=log_term,
+                membership=membership,
+                now=now,
+                log_checksum=checksum,
             )
         return peers
 

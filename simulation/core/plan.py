@@ -73,7 +73,7 @@ def with_power_cuts(knobs: Knobs, rng: random.Random) -> Knobs:
     if chance < _POWER_CUT_PROBABILITY:
         faults = tuple(fault for fault in faults if fault not in (Fault.POWER_LOSS, Fault.BLACKOUT))
         return replace(knobs, faults=(*faults, Fault.POWER_CUT), is_durable=False, may_lose=True)
-    if chance < _POWER_CUT_PROBABILITY + _SILENT_LOSS_PROBABILITY:
+    if chance < _POWER_CUT_PROBABILITY + _SILENT_LOSS_PROBABILITY and knobs.encryption is Encryption.NONE:
         return replace(knobs, faults=(*faults, *[Fault.SILENT_LOSS] * 2), may_lose=True)
     return knobs
 

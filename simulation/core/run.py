@@ -37,7 +37,6 @@ _HEALING_BOUND_S = 60.0
 # A healed majority must serve for this long without a new term. A move retries its leadership transfer sooner.
 _STEADY_S = 2.5
 _POLL_S = 0.1
-_OPERATOR_WAIT_S = 15.0
 _MOVES_MAX = 2
 _LAST_MOVE_PROBABILITY = 0.3
 _LAST_MOVE_BOUND_S = 2.0
@@ -101,8 +100,6 @@ class CoreRun:
         if self._stopped:
             world.trace_event(f"groups that may stay unavailable: {sorted(self._stopped)}")
             cluster.checks.situations.add(GROUP_STOPPED)
-        elif cluster.checks.may_diverge:
-            self._remove_lost_children()
         world.wait_until_resolved(self._pending_work, _HEALING_BOUND_S, _POLL_S)
         self._retry_until_served(_HEALING_BOUND_S, (Action.READ,), "after the faults")
         if not self._stopped:
@@ -168,18 +165,6 @@ class CoreRun:
         A stopped group may stay leaderless, which blocks its parent's moves and the creation of its children.
         """
         return {self.cluster.checks.ranges.founder_of(group_id) for group_id in self._stopped}
-
-    def _remove_lost_children(self) -> None:
-        """Rebuild each node that has the child of a lost split, as the status advises after a while."""
-        cluster = self.cluster
-        for machine in list(cluster.machines.values()):
-            until_s = self.world.now + _OPERATOR_WAIT_S
-            while cluster.pending_work() and self.world.now < until_s:
-                self.world.run_until(self.world.now + _POLL_S)
-            listed = {partition.id for partition in (cluster.newest_catalog() or pb.Catalog()).partitions}
-            held = machine.process.host.replicas.keys() if machine.process is not None else set[int]()
-            if (held - listed).intersection(self._explained_groups()):
-                machine.lose_disk()
 
     def _explained_groups(self) -> Collection[int]:
         """Return the groups for which `trizone status` names the way out of their outage."""

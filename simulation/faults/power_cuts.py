@@ -7,10 +7,12 @@ syncs and roll back the file SYNCED too, so only the replicas can notice the los
 from __future__ import annotations
 
 import random
+from collections.abc import Mapping
 from functools import partial
+from typing import Any
 
 from simulation.cluster.assembly import Cluster
-from simulation.cluster.process import Machine
+from simulation.cluster.process import Machine, Process
 
 # Limits of the time for which writes have not reached the disk, and ranges of the delay before a restart.
 _UNWRITTEN_S = (0.05, 0.5, 3.0)
@@ -23,6 +25,13 @@ class PowerCuts:
         self._cluster = cluster
         self._rng = randomness
         self.earliest_s = 0.0
+        # When a partition last split or changed its members.
+        self._reshaped_s = 0.0
+        cluster.checks.on_event.append(self._note_event)
+
+    def _note_event(self, _process: Process, event: str, _fields: Mapping[str, Any]) -> None:
+        if event in ("partition_split", "membership_proposed", "membership_changed"):
+            self._reshaped_s = self._cluster.world.now
 
     def cut(self, first: Machine) -> None:
         """Cut the power of `first`, and perhaps of one or all other machines."""
@@ -31,9 +40,18 @@ class PowerCuts:
             self._roll_back(victim, rng.uniform(0.0, rng.choice(_UNWRITTEN_S)), rng.uniform(*rng.choice(_RESTART_S)))
 
     def lose_silently(self, survivor: Machine) -> None:
-        """Once in a run, cut the power of all machines. `survivor` keeps its writes, and often returns last."""
-        if self._cluster.checks.may_diverge:
+        """Once in a run, cut the power of all machines. `survivor` keeps its writes, and often returns last.
+
+        No step of a move or a split is lost (the known limit "Undetected loss").
+        """
+        catalog = self._cluster.newest_catalog()
+        if (
+            self._cluster.checks.may_diverge
+            or catalog is None
+            or any(one.target_replicas for one in catalog.partitions)
+        ):
             return
+        self.earliest_s = max(self.earliest_s, self._reshaped_s)
         self._cluster.checks.allow_divergence()
         rng, others = self._rng, [machine for machine in self._cluster.machines.values() if machine is not survivor]
         for victim in others:

@@ -165,6 +165,8 @@ class Checks:
             if not self.majorities.recovered(process.node_id, group, may_lose=self.may_have_lost):
                 self.situations.add(ENTRIES_LOST)
             self._note_recovery(group.group_id, group.journal.first_index)
+        if event in ("log_conflict", "follower_diverged", "two_leaders") and not self.may_have_lost:
+            raise self._world.violation(f"{process.node_id} reports {event} {fields}, but no disk has lost writes")
         if event in _REOPENING_EVENTS:
             self._to_reopen.add(process.node_id)
         for listener in self.on_event:

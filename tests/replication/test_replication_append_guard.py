@@ -75,8 +75,8 @@ TRUNCATED = log_of(10, [2, 2, 3])
     ("index", "terms", "action", "at", "appended"),
     [
         pytest.param(8, [1, 2, 2, 3, 3], AppendAction.APPEND, 12, [13], id="entries below the base count as matching"),
-        pytest.param(8, [1], AppendAction.MATCHED, 10, [], id="an append below the base matches up to the base"),
-        pytest.param(3, [], AppendAction.MATCHED, 10, [], id="a heartbeat below the base matches up to the base"),
+        pytest.param(8, [1], AppendAction.BEHIND, 10, [], id="an append below the base cannot be compared"),
+        pytest.param(3, [], AppendAction.BEHIND, 10, [], id="a heartbeat below the base cannot be compared"),
         pytest.param(9, [2], AppendAction.MATCHED, 10, [], id="an append that ends at the base matches"),
         pytest.param(9, [2, 2, 3], AppendAction.APPEND, 12, [], id="an append up to the tail deletes nothing"),
     ],
@@ -114,7 +114,7 @@ def test_append_never_deletes_entries_that_match_the_leader_log(
         keep = decision.at_index - follower[0].index + 1
         assert keep > 0
         after = after[:keep] + list(decision.entries)
-    if decision.action in (AppendAction.APPEND, AppendAction.MATCHED):
+    if decision.action is not AppendAction.REJECT:
         matched = after[-1].index if decision.action is AppendAction.APPEND else decision.at_index
         assert matched >= max(previous.index + len(entries), follower[0].index) or matched == follower[0].index
         for entry in after:
@@ -141,5 +141,5 @@ def test_leader_finds_the_last_matching_log_entry_by_following_rejection_hints(c
             break
         assert common_end < decision.retry_index <= index
         index = decision.retry_index - 1
-    assert decision.action in (AppendAction.APPEND, AppendAction.MATCHED)
+    assert decision.action in (AppendAction.APPEND, AppendAction.MATCHED, AppendAction.BEHIND)
     assert decision.at_index == expected_index

@@ -9,7 +9,7 @@ import pytest
 from replication.invariants import RaftInvariantBroken
 from replication.log.journal import MEMBERSHIP_TYPE
 from replication.membership import Membership, to_entry
-from replication.messages import Kind, LogEntry
+from replication.messages import LogEntry
 from replication.raft.replica import RaftReplica
 from simulation.scripted.lone import Lone
 
@@ -64,4 +64,4 @@ def test_acknowledgement_beyond_the_log_of_the_leader_raises_an_error() -> None:
     lone = Lone()
     term = lone.elect()
     with pytest.raises(RaftInvariantBroken, match="n2 acknowledged entry 9"):
-        lone.receive(Kind.APPEND_OK, term, index=9)
+        lone.replica.leader.on_shared_acknowledgement("n2", term, 9, 0.0, False)

@@ -17,12 +17,12 @@ OTHER = b"\x00other"
 @pytest.fixture
 def lone() -> Lone:
     lone = Lone()
-    lone.replica.checks.is_enabled = True
+    lone.replica.journal.use_checksums()
     return lone
 
 
-def committed(index: int, term: int = TERM, command: bytes = OTHER, applied_time: int = 0) -> CommittedEntry:
-    return CommittedEntry(index, term, checksum_of(command), applied_time)
+def committed(index: int, term: int = TERM, command: bytes = OTHER, write_time: int = 0) -> CommittedEntry:
+    return CommittedEntry(index, term, checksum_of(command), write_time)
 
 
 def commands(lone: Lone) -> list[bytes]:
@@ -41,9 +41,68 @@ def test_follower_reports_a_contradicted_committed_entry_and_keeps_its_log(lone:
     lone.append(term=TERM, index=1, log_term=0, terms=[TERM, TERM], commit=3)
     lone.sent.clear()
     lone.receive(Kind.APPEND, TERM + 1, **append)
-    assert [response.committed for response in lone.take_sent(Kind.APPEND_REJECTED)] == [committed(3, command=b"\x00e3")]
+    assert [response.committed for response in lone.take_sent(Kind.APPEND_REJECTED)] == [
+        committed(3, command=b"\x00e3")
+    ]
     assert commands(lone) == [b"\x00e2", b"\x00e3"]
     assert (lone.replica.follower.has_conflict, lone.replica.is_confirmed) == (True, False)
+
+
+@pytest.mark.parametrize(
+    "append",
+    [
+        pytest.param({"index": 3, "log_checksum": checksum_of(OTHER)}, id="follows the base"),
+        pytest.param({"index": 2, "entries": [LogEntry(OTHER, 3, TERM), LogEntry(OTHER, 4, TERM)]}, id="crosses it"),
+    ],
+)
+def test_follower_compares_the_base_of_its_truncated_log_after_a_restart(lone: Lone, append: dict) -> None:
+    lone.append(term=TERM, index=1, log_term=0, terms=[TERM, TERM], commit=3)
+    lone.replica.drop_entries(3)
+    lone.sync()
+    lone.replica = lone.make_replica()
+    lone.receive(Kind.APPEND, TERM, log_term=TERM, **append)
+    assert (lone.replica.follower.has_conflict, lone.replica.journal.last_index) == (True, 3)
+
+
+def test_follower_whose_base_is_beyond_an_append_lets_the_leader_compare_it(lone: Lone) -> None:
+    lone.append(term=TERM, index=1, log_term=0, terms=[TERM] * 3, commit=4)
+    lone.replica.drop_entries(4)
+    lone.sent.clear()
+    lone.receive(Kind.APPEND, TERM + 1, index=2, log_term=TERM)
+    assert lone.take_sent(Kind.APPEND_OK)[0].committed == committed(4, command=b"\x00e4")
+    assert not lone.replica.is_confirmed
+
+
+def test_follower_defends_a_commit_that_the_replica_delay_still_hides(lone: Lone) -> None:
+    lone.replica.follower.delayed_commits.set_delay(60.0)
+    lone.machine.time_of = lambda _payload: 7
+    lone.append(term=TERM, index=1, log_term=0, terms=[TERM], commit=2)
+    lone.sent.clear()
+    lone.append(term=TERM + 1, index=1, log_term=0, terms=[TERM + 1])
+    assert lone.take_sent(Kind.APPEND_REJECTED)[0].committed == committed(2, command=b"\x00e2", write_time=7)
+    assert lone.replica.journal.last_term == TERM
+
+
+def test_replica_with_a_conflict_serves_again_once_it_is_elected(lone: Lone) -> None:
+    lone.append(term=TERM, index=1, log_term=0, terms=[TERM], commit=2)
+    lone.receive(Kind.APPEND, TERM, index=2, log_term=TERM, log_checksum=checksum_of(OTHER))
+    lone.elect()
+    assert not lone.replica.follower.has_conflict
+
+
+def test_earlier_grant_does_not_end_the_rebuild_of_a_diverged_replica(lone: Lone) -> None:
+    lone.replica.journal.set_rebuild_mark(nonce=5)
+    lone.append(term=TERM, index=1, log_term=0, terms=[TERM], commit=2)
+    lone.receive(Kind.REBUILD_GRANTED, TERM, index=2, commit_index=2, nonce=5)
+    lone.receive(Kind.DIVERGED, TERM, committed=committed(2, command=b"\x00e2"))
+    lone.tick()
+    assert lone.replica.journal.is_rebuilding
+
+
+def test_leader_ignores_an_unexplained_acknowledgement_beyond_its_log(lone: Lone) -> None:
+    term = lone.elect()
+    lone.receive(Kind.APPEND_OK, term, "n3", index=9)
+    assert (lone.replica.is_peer_rebuilding("n3"), lone.replica.checks.disagreeing) == (True, {"n3"})
 
 
 def test_follower_replaces_an_uncommitted_entry_of_the_same_term_with_other_content(lone: Lone) -> None:
@@ -102,7 +161,7 @@ def test_leader_that_both_followers_contradict_steps_down_and_discards_neither(l
         pytest.param(committed(9), False, id="beyond the log"),
         pytest.param(committed(2), True, id="truncated"),
         pytest.param(committed(2, term=TERM + 1), False, id="truncated, of a later term"),
-        pytest.param(committed(2, applied_time=1), False, id="truncated, written later"),
+        pytest.param(committed(2, write_time=1), False, id="truncated, written later"),
     ],
 )
 def test_vote_counts_only_if_the_candidate_has_the_committed_entry_of_the_voter(lone, kind, entry, counts) -> None:
@@ -116,9 +175,9 @@ def test_vote_counts_only_if_the_candidate_has_the_committed_entry_of_the_voter(
 
 
 def test_voter_without_a_commit_index_names_the_no_op_that_a_later_entry_proves_committed(lone: Lone) -> None:
-    entries = [LogEntry(b"\x01nonce", 2, TERM), LogEntry(OTHER, 3, TERM)]
-    lone.receive(Kind.APPEND, TERM, index=1, entries=entries, commit_index=1)
-    lone.receive(Kind.VOTE_REQUEST, TERM + 1, "n3", index=9, log_term=TERM, is_transfer=True)
+    entries = [LogEntry(b"\x01nonce", 2, TERM), LogEntry(OTHER, 3, TERM), LogEntry(b"\x01later", 4, TERM + 1)]
+    lone.receive(Kind.APPEND, TERM + 1, index=1, entries=entries, commit_index=1)
+    lone.receive(Kind.VOTE_REQUEST, TERM + 2, "n3", index=9, log_term=TERM + 1, is_transfer=True)
     assert lone.take_sent(Kind.VOTE_GRANTED)[0].committed == committed(2, command=b"\x01nonce")
 
 

@@ -44,7 +44,7 @@ def messages(draw: st.DrawFn) -> Message:
         specific[SEQUENCE_FIELDS[kind]] = draw(st.booleans() if kind is Kind.APPEND_OK else numbers)
     if kind is Kind.VOTE_GRANTED:
         specific["nonce"], index = draw(numbers), 0
-    if kind is Kind.APPEND:
+    if kind in (Kind.APPEND, Kind.SNAPSHOT_CHUNK):
         specific["log_checksum"] = draw(checksums)
     if kind in (Kind.VOTE_GRANTED, Kind.PRE_VOTE_GRANTED, Kind.APPEND_OK, Kind.APPEND_REJECTED):
         specific["committed"] = draw(st.none() | committed_entries)

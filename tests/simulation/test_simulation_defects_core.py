@@ -100,8 +100,8 @@ def give_the_old_and_the_new_voter_a_vote_each(patch):
 def install_snapshots_without_members(patch):
     original = GroupJournal.reset
 
-    def reset(self, index, term, membership):
-        original(self, index, term, self.membership if self.membership.voters else membership)
+    def reset(self, index, term, membership, checksum=0):
+        original(self, index, term, self.membership if self.membership.voters else membership, checksum)
 
     patch.setattr(GroupJournal, "reset", reset)
 
@@ -130,7 +130,7 @@ def ignore_the_boot_id(patch):
 
 
 def trust_terms_alone(patch):
-    patch.setattr(LogChecks, "is_enabled", property(lambda self: False, lambda self, value: None), raising=False)
+    patch.setattr(GroupJournal, "use_checksums", lambda self: None)
 
 
 def elect_a_replica_with_another_history(patch):

@@ -128,6 +128,8 @@ def test_recovered_partition_serves_only_after_its_catalog_is_confirmed(start_cl
     item = {"TableName": TABLE, "Item": {"k": {"S": "new"}}}
     assert not cluster.complete(cluster.clients.send("r2", "PutItem", item, 10.0)).is_ok
     assert "partition 1 from lost writes is waiting: it serves once its leader reaches the catalog" in problems(cluster)
+    gets = [{"Get": {"TableName": TABLE, "Key": {"k": {"S": key}}}} for key in ("early", "new")]
+    assert not cluster.complete(cluster.clients.send("r2", "TransactGetItems", {"TransactItems": gets}, 10.0)).is_ok
     del cluster.network.send
     cluster.settle()
     put(cluster, "new")
@@ -179,15 +181,39 @@ def test_replica_with_the_longer_old_log_is_not_elected_while_the_third_is_down(
     assert keys_in(cluster) == {"early", "new"}
 
 
-def test_catalog_supersedes_the_higher_version_of_its_diverged_replica(start_cluster):
+@pytest.mark.parametrize("source", ["replica", "copy in memory"])
+def test_catalog_supersedes_a_higher_version_that_it_has_lost(start_cluster, source):
     cluster, moment = start_with_early_write(start_cluster)
     for name in ("lost1", "lost2"):
         cluster.create_table(name)
+    lost = cluster.newest_catalog()
     lose_silently(cluster, moment)
     cluster.request("CreateTable", **table_definition("later", "k"))
-    start(cluster, "n3")
-    cluster.settle()
+    if source == "replica":
+        start(cluster, "n3")
+    else:
+        cluster.machines["n2"].process.host.take_remote_catalog(lost)
+        cluster.run_for(2.0)
     assert cluster.request("ListTables")["TableNames"] == ["later", TABLE]
+    assert cluster.newest_catalog().next_table_id > lost.next_table_id
+
+
+def test_lost_deletion_of_a_table_does_not_drop_the_writes_acknowledged_since(start_cluster):
+    cluster, moment = start_with_early_write(start_cluster)
+    for _ in range(3):
+        cluster.machines[cluster.leaders()[0]].process.host.start_transfer(0, None)
+        cluster.run_for(0.4)
+    host = cluster.machines["n3"].process.host
+    version = host.catalog_version
+    cluster.spawn(cluster.clients.send("r2", "DeleteTable", {"TableName": TABLE}, 0.05))
+    cluster.run_until(lambda: host.catalog_version > version)
+    cluster.run_for(0.003)
+    cluster.checks.allow_divergence()
+    cut_power(cluster, n1=moment, n2=moment)
+    start(cluster, "n1", "n2")
+    put(cluster, "new")
+    start(cluster, "n3")
+    assert keys_in(cluster) == {"early", "new"}
 
 
 def test_lost_split_is_not_restored_over_writes_that_the_parent_has_acknowledged_since(start_cluster):

@@ -42,6 +42,11 @@ def recovery_problems(nodes: Sequence[NodeStatus], command: Command = "trizone {
                 detail = f"it was replaced by a copy from the leader, and its data is kept in {divergence.kept_in}"
             subject = f"the replica of {{}} on node {node.node_id} disagreed with the majority"
             found.setdefault(("diverged", subject, detail), []).append(partition)
+        for replica in node.replicas:
+            if replica.leader in replica.disagrees_with and replica.partition not in node.diverged:
+                subject = f"the replica of {{}} on node {node.node_id} disagrees with its leader"
+                detail = f"it serves nothing; if this lasts for a minute, {_rebuild(node.node_id, command)}"
+                found.setdefault(("diverged", subject, detail), []).append(replica.partition)
     for partition, way_out in blocked_partitions(nodes, command).items():
         found.setdefault(("recovery", "the recovery of {} from lost writes is waiting", way_out), []).append(partition)
     for (kind, subject, detail), partitions in found.items():
@@ -57,7 +62,10 @@ def blocked_partitions(nodes: Sequence[NodeStatus], command: Command) -> dict[in
     layout = newest_layout(nodes)
     placed = {partition.id: holders(partition) for partition in layout.partitions} if layout is not None else {}
     responding = {node.node_id for node in nodes}
-    ways_out = {one: _way_out(replicas[one], placed.get(one, ()), responding, command) for one in sorted(replicas)}
+    ways_out = {
+        partition: _way_out(replicas.get(partition, {}), placed.get(partition, ()), responding, command)
+        for partition in sorted({*replicas, *placed})
+    }
     if placed and leader_of(replicas.get(CATALOG_PARTITION, {})):
         for partition in [one for one in ways_out if one not in placed and not leader_of(replicas[one])]:
             rebuilds = ", then ".join(_rebuild(node_id, command) for node_id in sorted(replicas[partition]))
@@ -73,11 +81,12 @@ def _way_out(
         return (
             "it serves once its leader reaches the catalog's leader; repair the catalog first" if is_waiting else None
         )
-    if not any(replica.role == "rebuilding" or replica.disagrees_with for replica in replicas.values()):
+    is_gone = not replicas and not responding.isdisjoint(placed)
+    if not (is_gone or any(replica.role == "rebuilding" or replica.disagrees_with for replica in replicas.values())):
         return None
     members = {*placed, *(node for replica in replicas.values() for node in (*replica.voters, *replica.learners))}
     if silent := sorted(members - responding):
         return f"start {listed(silent)}, with --rebuild if the data is gone; if that is impossible, {_NEW_CLUSTER}"
-    newest = max(replicas, key=lambda node: (replicas[node].last_index, node in placed))
-    advice = f"{_rebuild(newest, command)}, or else " if placed and newest not in placed else ""
+    newest = max(replicas, key=lambda node: (replicas[node].last_index, node in placed), default=None)
+    advice = f"{_rebuild(newest, command)}, or else " if placed and newest and newest not in placed else ""
     return f"this normally takes seconds; after a minute, {advice}{_NEW_CLUSTER}"
