@@ -91,7 +91,7 @@ REMARKS: Mapping[str, str] = MappingProxyType(
         "storage.block_cache_bytes": "Size of RocksDB's read cache.",
         "storage.wal_recycle_files": "Number of RocksDB write-ahead log files to reuse instead of deleting.",
         "storage.on_damage": "`rebuild` moves a damaged store aside and rebuilds it from the other nodes. `stop` makes "
-        "the node exit until an operator intervenes.",
+        "the node exit until an operator intervenes, and keeps a diverged replica out of service.",
         "timeouts.operation_ms": "Time that a request waits for a leader or a majority before it fails with HTTP 503.",
         "timeouts.connect_ms": "Timeout for a router's connection attempt to a node.",
         "timeouts.drain_ms": "Time that a stopping process has to finish its work.",

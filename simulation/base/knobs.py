@@ -244,7 +244,8 @@ _SMALLEST = IndexLimits(step_items_max=1, batch_records_max=2, backfill_outbox_r
 
 
 # The faults that any seed may draw. MOVE needs more than three machines, and HUNG_READS needs cache misses.
-_GENERAL_FAULTS = [fault for fault in Fault if fault not in (Fault.MOVE, Fault.LOST_MACHINE, Fault.HUNG_READS)]
+CORE_FAULTS = (Fault.LOST_MACHINE, Fault.POWER_CUT, Fault.SILENT_LOSS)
+_GENERAL_FAULTS = [fault for fault in Fault if fault not in (Fault.MOVE, Fault.HUNG_READS, *CORE_FAULTS)]
 _MOVE_PROBABILITY = 0.75
 
 # Two thirds of the seeds have three machines that each hold every partition, which is the cheapest to run. The others

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 from collections.abc import Callable
 
 import pytest
@@ -65,3 +67,26 @@ def test_acknowledgement_beyond_the_log_of_the_leader_raises_an_error() -> None:
     term = lone.elect()
     with pytest.raises(RaftInvariantBroken, match="n2 acknowledged entry 9"):
         lone.replica.leader.on_shared_acknowledgement("n2", term, 9, 0.0, False)
+
+
+NODE_THAT_BREAKS_AN_INVARIANT = """
+from node.process.wiring import stop_now
+from runtime import logs
+from simulation.scripted.lone import Lone
+
+logs.configure(component="node:n1", level="error")
+try:
+    Lone().replica.journal.term_at(0)
+except Exception as error:
+    stop_now(error, node_id="n1")
+"""
+
+
+@pytest.mark.slow
+def test_node_names_the_partition_and_the_way_out_without_a_traceback_under_python_o() -> None:
+    done = subprocess.run([sys.executable, "-O", "-c", NODE_THAT_BREAKS_AN_INVARIANT], capture_output=True, text=True)
+    output = done.stdout + done.stderr
+    assert done.returncode == 1
+    assert "partition 1 broke an invariant of Raft: entry 0 is outside the log 1..1" in output
+    assert "run `trizone start n1 --rebuild`" in output
+    assert "Traceback" not in output

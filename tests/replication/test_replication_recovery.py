@@ -339,3 +339,11 @@ def test_recovery_completes_after_faults_at_any_of_its_steps(seed):
         disturb(cluster, randomness)
     cluster.run(2 * RECOVERY_S)
     assert_recovered(cluster)
+
+
+def test_recovery_campaign_does_not_lower_a_term_that_rose_during_the_survey() -> None:
+    replica = Lone(store=lose_tail(MemoryStore(), held={GROUP})).replica
+    replica.recovery.start_survey()
+    replica.engine.set_term(2 * TERMS_SKIPPED, voted_for="n2")
+    replica.recovery.prepare_campaign()
+    assert replica.term == 3 * TERMS_SKIPPED

@@ -8,7 +8,7 @@ from itertools import combinations, product
 import pytest
 
 from simulation.base import dax_plan
-from simulation.base.knobs import Encryption, Fault, Knobs, Load, with_operators
+from simulation.base.knobs import CORE_FAULTS, Encryption, Fault, Knobs, Load, with_operators
 from simulation.base.world import World
 from simulation.batch.kinds import MIXED, kind_of
 from simulation.dax.stored import draw_storage
@@ -43,8 +43,7 @@ KNOB_FEATURES = {
     "aimed faults": lambda knobs: knobs.aimed_at and knobs.faults,
 }
 FEATURES = sorted({"DAX", EVENTUAL, STRONG, *KNOB_FEATURES}.union(*FEATURES_BY_LOAD.values()))
-# Only core runs have LOST_MACHINE. The others lose machines through node changes.
-FAULTS = [fault.value for fault in Fault if fault is not Fault.LOST_MACHINE]
+FAULTS = [fault.value for fault in Fault if fault not in CORE_FAULTS]
 
 _NEEDS_CLOCKS = "a clock that is set by hours expires items early, and trims the stream that the check reads"
 REASONS = {
