@@ -55,7 +55,8 @@ class KnownCatalog:
             waits_until = self._started_at + _WITHHELD_TIMEOUTS * group.parts.settings.election_timeout_max_s
             if now < waits_until or group.checks.disagreeing:
                 return
-        self.is_withheld, self.has_changed = False, True
+        self.is_withheld = False
+        self.has_changed |= self.version > 0
 
     def note_change(self) -> None:
         self.has_changed = True

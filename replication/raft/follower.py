@@ -195,7 +195,7 @@ class Follower:
             self._rebuild.matched(term, index)
         if self.matched_term != term and is_compared and index >= self._engine.known_commit_index:
             self.matched_term, self.has_conflict = term, False
-            self._checks.note_agreement(leader)
+            self._checks.note_majority()
         response = Message(
             Kind.APPEND_OK,
             term,

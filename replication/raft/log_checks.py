@@ -79,6 +79,10 @@ class LogChecks:
     def note_agreement(self, peer: str) -> None:
         self.disagreeing.discard(peer)
 
+    def note_majority(self) -> None:
+        """Forget all disagreements, because this log matches that of a leader."""
+        self.disagreeing.clear()
+
     def missing_since_ms(self, lost: CommittedEntry) -> int:
         """Return the time of the last write that this log shares with the history of `lost`, or 1 if it is unknown.
 

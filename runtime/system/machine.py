@@ -46,8 +46,9 @@ def machine_name() -> str:
 
 def boot_id() -> str:
     """Return a string that changes whenever the operating system starts."""
-    with suppress(OSError):
-        return _BOOT_ID_FILE.read_text().strip()
+    if USES_LINUX:
+        with suppress(OSError):
+            return _BOOT_ID_FILE.read_text().strip()
     text = ctypes.create_string_buffer(_UUID_BYTES_MAX)
     size = ctypes.c_size_t(len(text))
     sysctl = getattr(ctypes.CDLL(None), "sysctlbyname", None)

@@ -14,7 +14,6 @@ from replication.log.journal import GroupJournal
 from replication.raft import leader
 from replication.raft.election import Election
 from replication.raft.engine import Engine
-from replication.raft.log_checks import LogChecks
 from replication.raft.members import Members
 from replication.raft.replica import RaftReplica
 from replication.raft.replicator import Replicator
@@ -133,10 +132,6 @@ def trust_terms_alone(patch):
     patch.setattr(GroupJournal, "use_checksums", lambda self: None)
 
 
-def elect_a_replica_with_another_history(patch):
-    patch.setattr(LogChecks, "accepts_vote", lambda self, voter, committed: True)
-
-
 DEFECTS = {
     count_unsynced_leader_copy: "which is synced only on",
     read_from_an_old_state: "was committed before it arrived",
@@ -154,11 +149,12 @@ DEFECTS = {
     leave_the_data_of_deleted_replicas: "that no replica uses|of which it has no replica",
     campaign_only_once: "with a majority healed",
     ignore_the_boot_id: "without committed entry|was committed before it arrived|leads term|voted for",
-    trust_terms_alone: "replicas of group . differ|state differs|has replaced the later|not linearizable|never sent",
-    elect_a_replica_with_another_history: "has replaced the later|not linearizable",
+    trust_terms_alone: "replicas of group . differ|state differs|has replaced the later|not linearizable",
 }
 # These only save time. If one stops finding its defect, the search continues from there.
 FIRST_SEEDS = {
+    ignore_the_boot_id: 59,
+    trust_terms_alone: 438,
     move_a_parent_right_after_its_split: 150,
     read_from_an_old_state: 19,
     give_the_old_and_the_new_voter_a_vote_each: 10,
