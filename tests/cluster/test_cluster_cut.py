@@ -123,7 +123,7 @@ def test_replica_that_the_majority_contradicts_is_set_aside_and_rebuilt(make_clu
     cluster.supervisor.start_some(["n1", "n2", "r1"])
     put(client, first=1000, count=1)
     cluster.start_process("n3")
-    report = "partition 1 on node n3 disagreed with the majority: it was replaced"
+    report = "partition 1: it has taken the majority's data, and kept its own in"
     wait_until(lambda: report in run_on(cluster, "status").out or None, timeout_s=30, what="the status reports n3")
     cluster.wait_whole()
 

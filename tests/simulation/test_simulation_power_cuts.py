@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 
 import pytest
 from scripted_cluster import ScriptedCluster, kill
@@ -160,7 +161,7 @@ def test_replica_that_kept_writes_which_the_majority_lost_is_rebuilt(start_clust
     start(cluster, "n3")
     cluster.settle()
     cluster.checks.check_final_states(machine.process for machine in cluster.machines.values())
-    assert "partition 1 on node n3 disagreed with the majority: it was replaced" in problems(cluster)
+    assert re.search("node n3 disagreed with the majority about .*partition 1: it has taken", problems(cluster))
     assert before_ms - 5000 < missing_since_ms(cluster) < before_ms
     kill(cluster, "n1")
     assert keys_in(cluster) == {"early", "new"}
@@ -241,6 +242,6 @@ def test_diverged_replica_that_cannot_be_set_aside_keeps_its_data_and_serves_not
     cluster.machines["n3"].keep_copy = keep_copy
     start(cluster, "n3")
     host = cluster.machines["n3"].process.host
-    assert f"it serves nothing, because {cause}" in problems(cluster)
+    assert f"it cannot replace that data, because {cause}" in problems(cluster)
     assert (host.group(1).status().role, host.group(1).applied_index > 30) == ("rebuilding", True)
     assert keys_in(cluster) == {"early", "new"}

@@ -35,17 +35,17 @@ def recovery_problems(nodes: Sequence[NodeStatus], command: Command = "trizone {
     found: dict[tuple[str, str, str], list[int]] = {}
     for node in nodes:
         for partition, divergence in node.diverged.items():
-            detail = "it serves nothing while its data is set aside"
+            detail = "it does not serve that data, and is setting it aside"
             if divergence.problem:
-                detail = f"it serves nothing, because {divergence.problem}; {_rebuild(node.node_id, command)}"
+                detail = f"it cannot replace that data, because {divergence.problem}; {_rebuild(node.node_id, command)}"
             elif divergence.kept_in:
-                detail = f"it was replaced by a copy from the leader, and its data is kept in {divergence.kept_in}"
-            subject = f"the replica of {{}} on node {node.node_id} disagreed with the majority"
+                detail = f"it has taken the majority's data, and kept its own in {divergence.kept_in}"
+            subject = f"node {node.node_id} disagreed with the majority about {{}}"
             found.setdefault(("diverged", subject, detail), []).append(partition)
         for replica in node.replicas:
             if replica.leader in replica.disagrees_with and replica.partition not in node.diverged:
-                subject = f"the replica of {{}} on node {node.node_id} disagrees with its leader"
-                detail = f"it serves nothing; if this lasts for a minute, {_rebuild(node.node_id, command)}"
+                subject = f"node {node.node_id} disagrees with the leader about {{}}"
+                detail = f"it does not serve that data; if this lasts for a minute, {_rebuild(node.node_id, command)}"
                 found.setdefault(("diverged", subject, detail), []).append(replica.partition)
     for partition, way_out in blocked_partitions(nodes, command).items():
         found.setdefault(("recovery", "the recovery of {} from lost writes is waiting", way_out), []).append(partition)
