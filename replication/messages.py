@@ -147,7 +147,25 @@ SHARED_ACKNOWLEDGEMENT: Final = struct.Struct("<IQQ?")
 
 
 class Message:
-    """One Raft message. Fields that its kind does not use keep their defaults, and are not sent."""
+    """One Raft message. Fields that its kind does not use keep their defaults, and are not sent.
+
+    - `sent_at`: the leader's monotonic time when it sent the request. Followers echo it, and leases start from it.
+    - `payloads`: the entries of APPENDS, one for each record in `chunk`.
+    - `is_commit_only`: the append only announces a commit, and needs no response.
+    - `is_rebuilding`: the follower is being rebuilt, so its response counts only for flow control.
+    - `serves_reads`: routers read from the follower.
+    - `retry_index`: the index from which the leader should send after a rejection.
+    - `is_transfer`: the leader has asked for this election, so leader stickiness does not apply.
+    - `candidacy`: identifies the campaign that a vote is for.
+    - `is_survey`: the pre-vote request asks for a LOG_SURVEY_RESPONSE, even from a replica that cannot vote.
+    - `log_condition`: a value of replication.raft.log_survey.LogCondition.
+    - `chunk_number`: the number of this chunk, from 0. In an acknowledgement, the number of the next chunk expected.
+    - `is_accepted`: false if the follower needs the snapshot from its start again.
+    - `nonce`: identifies one rebuild of a replica. An intact voter sends 0. On the wire, a vote carries it in `index`.
+    - `is_optional`: the leader could also stay in office, so a target with a slow disk does not respond.
+    - `log_checksum`: the checksum of the entry at `index`, or 0 if it is not to be checked.
+    - `missing_since_ms`: the time from which the writes in a diverged replica's log may be missing from the group's.
+    """
 
     # Not a dataclass, whose constructor mypyc would leave interpreted and 25 times slower.
     def __init__(
@@ -188,45 +206,29 @@ class Message:
         self.index = index
         self.log_term = log_term
         self.commit_index = commit_index
-        # The leader's monotonic time when it sent the request. Followers echo it, and leases start from it.
         self.sent_at = sent_at
         self.entries = entries
         self.chunk = chunk
         self.membership = membership
-        # The entries of APPENDS, one for each record in `chunk`.
         self.payloads = payloads
-        # The append only announces a commit, and needs no response.
         self.is_commit_only = is_commit_only
-        # The follower is being rebuilt, so its response counts only for flow control.
         self.is_rebuilding = is_rebuilding
-        # Routers read from the follower.
         self.serves_reads = serves_reads
-        # The index from which the leader should send after a rejection.
         self.retry_index = retry_index
-        # The leader has asked for this election, so leader stickiness does not apply.
         self.is_transfer = is_transfer
-        # Identifies the campaign that a vote is for.
         self.candidacy = candidacy
-        # The pre-vote request asks for a LOG_SURVEY_RESPONSE, even from a replica that cannot vote.
         self.is_survey = is_survey
         self.is_voter = is_voter
-        # A value of replication.raft.log_survey.LogCondition.
         self.log_condition = log_condition
-        # The number of this chunk, from 0. In an acknowledgement, the number of the next chunk expected.
         self.chunk_number = chunk_number
         self.is_last_chunk = is_last_chunk
-        # False if the follower needs the snapshot from its start again.
         self.is_accepted = is_accepted
-        # Identifies one rebuild of a replica. An intact voter sends 0. On the wire, a vote carries it in `index`.
         self.nonce = nonce
         self.check_round = check_round
         self.parent = parent
-        # The leader could also stay in office, so a target with a slow disk does not respond.
         self.is_optional = is_optional
-        # The checksum of the entry at `index`, or 0 if it is not to be checked.
         self.log_checksum = log_checksum
         self.committed = committed
-        # The time from which the writes in a diverged replica's log may be missing from the group's.
         self.missing_since_ms = missing_since_ms
 
     def __repr__(self) -> str:

@@ -65,7 +65,6 @@ class NodeHost:
         stop_process: Callable[[BaseException], None],
         keep_copy: Callable[[], str] | None = None,
     ) -> None:
-        """`keep_copy` is described in node.hosting.diverged_replicas."""
         self.settings = settings
         self.metrics = metrics
         self.hybrid_clock = HybridClock(clock)
@@ -74,8 +73,7 @@ class NodeHost:
         self.space = DiskSpace(settings.node_id, clock.monotonic)
         self._known_catalog = KnownCatalog(clock.monotonic())
         self.directory = NodeDirectory(settings.node_id, settings.address, settings.founders, store)
-        self._links, self._loop = links, loop
-        self._monotonic = clock.monotonic
+        self._links, self._loop, self._monotonic = links, loop, clock.monotonic
         self.stop_process = stop_process
         # Set by node.relay. `divert` returns True if it has taken a partition message, to send it around a cut link.
         self.divert: Callable[[str, int, PartitionMessage], bool] = lambda _node_id, _group_id, _message: False

@@ -15,7 +15,6 @@ creation.
 from __future__ import annotations
 
 import contextlib
-import os
 import threading
 from collections.abc import Callable, Iterator
 from importlib.resources import files
@@ -32,7 +31,7 @@ from node.storage.integrity import find_gap, find_lost_families
 from node.storage.iterators import walk, walk_back
 from node.storage.linked_folder import LinkedFolder
 from node.storage.read_ahead import ReadAhead
-from node.storage.sync_mark import KeptLogs, SyncedMark, synced_sequence
+from node.storage.sync_mark import KeptLogs, SyncedMark, log_bytes_in, synced_sequence
 from replication.ports import Family, FrozenScan, Miss
 from runtime.clock import SystemClock
 from runtime.system.files import flush_drive
@@ -365,9 +364,7 @@ class RocksStore(_RocksReader):
         return self._db.live_files()
 
     def log_bytes(self) -> int:
-        """Return the size of the write-ahead log files, including those kept for recycling."""
-        with os.scandir(self._folder) as entries:
-            return sum(_size(entry) for entry in entries if entry.name.endswith(".log"))
+        return log_bytes_in(self._folder)
 
     def close(self) -> None:
         self._mark.close()
@@ -379,13 +376,6 @@ class RocksStore(_RocksReader):
         self._families.clear()
         self._handles.clear()
         self._db.close()
-
-
-def _size(entry: os.DirEntry[str]) -> int:
-    try:
-        return entry.stat().st_size
-    except FileNotFoundError:
-        return 0  # a flush has just deleted the file
 
 
 class RocksView(_RocksReader):

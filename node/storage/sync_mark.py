@@ -63,6 +63,15 @@ def _read(record: bytes) -> int:
     return int(sequence) if is_intact else 0
 
 
+def log_bytes_in(folder: Path) -> int:
+    """Return the size of the write-ahead log files, including those kept for recycling."""
+    total = 0
+    for log in folder.glob("*.log"):
+        with contextlib.suppress(FileNotFoundError):  # a flush may have just deleted the file
+            total += log.stat().st_size
+    return total
+
+
 def kept_logs(folder: Path) -> list[Path]:
     """Return the log files that were kept from before a failed attempt to open the store."""
     return sorted((folder / _LOGS).glob("*.log"))

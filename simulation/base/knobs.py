@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 
 from replication.group import ReplicationSettings
 from simulation.base.cache_misses import CacheMisses, cache_misses_of
+from simulation.base.log_events import AIMS
 from topology.settings.archive import ArchiveSettings
 from topology.settings.cluster import MembershipSettings, StreamSettings
 from topology.settings.regions import RegionSettings
@@ -69,11 +70,6 @@ _ROUTING = (Fault.ROUTER_CUT, Fault.ROUTER_KILL, Fault.TRANSFER, Fault.ISOLATE, 
 _TEARING = (Fault.TORN, Fault.TORN, Fault.ROUTER_RESET, Fault.TRANSFER, Fault.CUT)
 _DISKS = (Fault.FORGETFUL_DISKS, Fault.LOW_SPACE, Fault.LOW_SPACE, Fault.KILL)
 _MIXES = (_LEADERSHIP, _DURABILITY, _CATCHING_UP, _CLOCKS, _OPERATING, _REBUILDING, _ROUTING, _TEARING, _DISKS)
-# The events at which faults can be aimed. The last two are messages, and the others are log events.
-AIMS = (
-    *("partition_split", "membership_proposed", "replica_closed", "replica_rebuilt", "leadership_hand_over"),
-    *("partition_split", "writes_may_be_missing", "snapshot_chunk", "recovery_vote_request"),
-)
 
 
 class NodeChange(enum.Enum):
@@ -242,9 +238,8 @@ class Knobs:
 _SMALL = IndexLimits(step_items_max=3, batch_records_max=4, backfill_outbox_records_max=8)
 _SMALLEST = IndexLimits(step_items_max=1, batch_records_max=2, backfill_outbox_records_max=3)
 
-
-# The faults that any seed may draw. MOVE needs more than three machines, and HUNG_READS needs cache misses.
 CORE_FAULTS = (Fault.LOST_MACHINE, Fault.POWER_CUT, Fault.SILENT_LOSS)
+# The faults that any seed may draw. MOVE needs more than three machines, and HUNG_READS needs cache misses.
 _GENERAL_FAULTS = [fault for fault in Fault if fault not in (Fault.MOVE, Fault.HUNG_READS, *CORE_FAULTS)]
 _MOVE_PROBABILITY = 0.75
 

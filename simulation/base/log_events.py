@@ -11,6 +11,12 @@ from simulation.base.incarnation import Incarnation
 
 _LEVELS = ("info", "warning", "error")
 
+# The events at which faults can be aimed. The last two are messages, and the others are log events.
+AIMS = (
+    *("partition_split", "membership_proposed", "replica_closed", "replica_rebuilt", "leadership_hand_over"),
+    *("partition_split", "writes_may_be_missing", "snapshot_chunk", "recovery_vote_request"),
+)
+
 
 def _log(_logger: object, event: str, **fields: Any) -> None:
     if Incarnation.current is not None:

@@ -26,7 +26,6 @@ from node.hosting.timer import HostTimer
 from node.machine.state import PartitionState
 from node.membership.founding import FirstDirectories, identify_directory
 from node.process.grpc_service import transfer_all
-from node.sessions.router import RouterSession
 from node.storage.boots import has_lost_power, record_boot
 from node.storage.errors import StoreError
 from node.storage.identity import DataMismatch, claim, identity_in
@@ -472,37 +471,3 @@ class Machine:
 def newest_catalog(machines: Iterable[Machine]) -> catalog_pb2.Catalog | None:
     catalogs = [machine.process.host.catalog for machine in machines if machine.process is not None]
     return max(filter(None, catalogs), key=lambda catalog: catalog.version, default=None)
-
-
-class SimulatedSession(RouterSession):
-    """The node's end of a router's stream. `wake` makes it deliver the pending frame after a short delay."""
-
-    def __init__(self, process: Process, number: int, deliver: Callable[[bytes], None]) -> None:
-        super().__init__(process.host.session_dirty, process.host.memory)
-        self._process = process
-        self._number = number
-        self._deliver = deliver
-        self._writer_runs = False
-
-    def __hash__(self) -> int:
-        # Sessions are dictionary keys, and a hash based on a memory address would not be deterministic.
-        return self._number
-
-    def __eq__(self, other: object) -> bool:
-        return self is other
-
-    def wake(self) -> None:
-        """Schedule the writer at the end of a turn, unless it is already scheduled."""
-        super().wake()
-        if not self._writer_runs:
-            self._writer_runs = True
-            self._process.later(0.0001, self._write)
-
-    def _write(self) -> None:
-        self._writer_runs = False
-        frame = self.take_frame()
-        self._process.host.frame_taken(self)
-        if self.ready.is_set():
-            self._writer_runs = True
-            self._process.later(0.0001, self._write)
-        self._deliver(frame.SerializeToString())

@@ -12,8 +12,9 @@ from functools import partial
 from dynamo.records import encode_record
 from simulation.base.table import TABLE_KEY, from_item, key_item, ring_over
 from simulation.cluster.assembly import Cluster
-from simulation.cluster.process import Process, SimulatedSession
+from simulation.cluster.process import Process
 from simulation.cluster.read_checks import ReadWatch
+from simulation.cluster.session import SimulatedSession
 from simulation.safety.split_sums import is_in_range
 from testbed.histories.linearizability import Verdict, check_linearizability
 from testbed.histories.records import Action, Call

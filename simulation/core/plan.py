@@ -6,7 +6,8 @@ import random
 from dataclasses import replace
 
 from replication.group import ReplicationSettings
-from simulation.base.knobs import AIMS, Encryption, Fault, Knobs
+from simulation.base.knobs import Encryption, Fault, Knobs
+from simulation.base.log_events import AIMS
 from topology.settings.cluster import MembershipSettings
 
 FAULTS_S = 5.0

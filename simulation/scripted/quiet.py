@@ -9,7 +9,8 @@ from replication.group import ReplicationSettings
 from simulation.base.knobs import Knobs
 from simulation.base.table import GROUPS, NODES, simulated_catalog
 from simulation.base.world import World
-from simulation.cluster.process import Machine, Process, SimulatedSession
+from simulation.cluster.process import Machine, Process
+from simulation.cluster.session import SimulatedSession
 from simulation.network.peers import Network
 from simulation.safety.checks import Checks
 from wire import catalog_pb2, data_pb2

@@ -60,6 +60,12 @@ def start(cluster: ScriptedCluster, *node_ids: str) -> None:
     cluster.run_for(5.0)
 
 
+def silence_catalog(cluster: ScriptedCluster) -> None:
+    """Drop the messages of the catalog's group, until `cluster.network.send` is deleted."""
+    send = cluster.network.send
+    cluster.network.send = lambda process, target, group, message: group and send(process, target, group, message)
+
+
 def statuses(cluster: ScriptedCluster):
     return [machine.process.status() for machine in cluster.machines.values() if machine.process is not None]
 
@@ -122,8 +128,7 @@ def test_recovered_partition_serves_only_after_its_catalog_is_confirmed(start_cl
     """The catalog may list a child that the recovery has lost, and whose range the partition must not serve."""
     cluster, moment = start_with_early_write(start_cluster, is_durable=False)
     cut_power(cluster, n1=moment)
-    send = cluster.network.send
-    cluster.network.send = lambda process, target, group, message: group and send(process, target, group, message)
+    silence_catalog(cluster)
     start(cluster, *NODES)
     assert cluster.machines[cluster.leaders()[1]].process.host.group(1).term > TERMS_SKIPPED
     item = {"TableName": TABLE, "Item": {"k": {"S": "new"}}}
@@ -213,7 +218,13 @@ def test_lost_deletion_of_a_table_does_not_drop_the_writes_acknowledged_since(st
     cut_power(cluster, n1=moment, n2=moment)
     start(cluster, "n1", "n2")
     put(cluster, "new")
+    # While the catalog has no leader, nodes ask each other for a newer one.
+    silence_catalog(cluster)
+    cluster.machines[cluster.leaders()[0]].crash(power_loss=False, restart_after_s=0.0)
+    cluster.run_for(1.0)
+    cluster.world.at(2.5, lambda: delattr(cluster.network, "send"))
     start(cluster, "n3")
+    cluster.settle()
     assert keys_in(cluster) == {"early", "new"}
 
 

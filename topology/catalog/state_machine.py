@@ -128,8 +128,7 @@ class CatalogState:
             case "forget_retired":
                 return self._done(has_changed=reset.forget_retired(self._base, command.forget_retired))
             case "skip_forgotten":
-                self.skip_forgotten()
-                return self._done(has_changed=True)
+                return self.skip_forgotten()
             case "set_throttling":
                 return self._set_throttling(command.set_throttling)
         return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED)
@@ -146,7 +145,7 @@ class CatalogState:
             raise ValueError(f"not a catalog snapshot: {error}") from error
         self._load(catalog)
 
-    def skip_forgotten(self, newest: pb.Catalog | None = None) -> None:
+    def skip_forgotten(self, newest: pb.Catalog | None = None) -> pb.CatalogResult:
         """Skip all versions and ids that lost changes may have used, so that a recovered catalog never reuses them.
 
         `newest` is the newest copy that has survived in memory. It is far ahead if an earlier recovery was lost too.
@@ -159,6 +158,7 @@ class CatalogState:
         self._base.next_table_id = max(self._base.next_table_id, newest.next_table_id) + LOST_CHANGES_MAX
         splits.skip_forgotten_ids(self._base, newest)
         self._assembled = None
+        return self._result(pb.CATALOG_OK)
 
     def _load(self, catalog: pb.Catalog) -> None:
         self._base = pb.Catalog()
