@@ -56,6 +56,8 @@ class LogChecks:
     def lacks(self, entry: CommittedEntry) -> bool:
         """Whether this log provably lacks an entry that another replica has committed."""
         journal = self._journal
+        # The cluster has reached the level, even if this node has lost its record of that.
+        journal.use_checksums()
         if entry.index < journal.first_index:
             return entry.term > journal.term_at(journal.first_index)
         return not journal.has(entry.index, entry.term, entry.checksum)

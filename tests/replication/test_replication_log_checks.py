@@ -34,7 +34,9 @@ def commands(lone: Lone) -> list[bytes]:
     [
         pytest.param({"index": 3, "log_term": TERM, "log_checksum": checksum_of(OTHER)}, id="previous entry's content"),
         pytest.param({"index": 3, "log_term": TERM + 1}, id="previous entry's term"),
-        pytest.param({"index": 2, "log_term": TERM, "entries": [LogEntry(OTHER, 3, TERM)]}, id="new entry's content"),
+        pytest.param(
+            {"index": 1, "entries": [LogEntry(b"\x00e2", 2, TERM), LogEntry(OTHER, 3, TERM)]}, id="new entry's content"
+        ),
     ],
 )
 def test_follower_reports_a_contradicted_committed_entry_and_keeps_its_log(lone: Lone, append: dict) -> None:
@@ -117,7 +119,7 @@ def test_follower_replaces_an_uncommitted_entry_of_the_same_term_with_other_cont
 def test_conflict_ends_when_a_later_leader_confirms_the_log(lone: Lone) -> None:
     lone.append(term=TERM, index=1, log_term=0, terms=[TERM], commit=2)
     lone.receive(Kind.APPEND, TERM, index=2, log_term=TERM, log_checksum=checksum_of(OTHER))
-    lone.append(term=TERM + 1, index=2, log_term=TERM, terms=[TERM + 1], sender="n3")
+    lone.receive(Kind.APPEND, TERM + 1, "n3", index=2, log_term=TERM, log_checksum=checksum_of(b"\x00e2"))
     assert (lone.replica.follower.has_conflict, lone.replica.is_confirmed) == (False, True)
 
 
@@ -199,3 +201,18 @@ def test_replica_sends_no_checks_before_the_cluster_level_allows_them() -> None:
     lone.tick(SETTINGS.heartbeat_s)
     assert commands(lone) == [b"\x01"]
     assert {append.log_checksum for append in lone.take_sent(Kind.APPEND)} == {0}
+
+
+def test_follower_makes_a_leader_that_has_lost_the_cluster_level_use_checksums(lone: Lone) -> None:
+    leader = Lone()
+    term = leader.elect()
+    lone.append(term=term, index=1, log_term=0, terms=[term], commit=2)
+    lone.sync()
+    lone.machine.applied_index = 2
+    lone.replica = lone.make_replica()
+    lone.replica.journal.use_checksums()
+    lone.append(term=term, index=2, log_term=term, terms=[term])
+    assert lone.replica.journal.last_index == 2
+    (response,) = lone.take_sent(Kind.APPEND_REJECTED)
+    leader.replica.receive("n3", response)
+    assert [message.committed for message in leader.take_sent(Kind.DIVERGED)] == [response.committed]
