@@ -154,7 +154,7 @@ DEFECTS = {
 # These only save time. If one stops finding its defect, the search continues from there.
 FIRST_SEEDS = {
     ignore_the_boot_id: 59,
-    trust_terms_alone: 438,
+    trust_terms_alone: 1007,
     move_a_parent_right_after_its_split: 150,
     read_from_an_old_state: 19,
     give_the_old_and_the_new_voter_a_vote_each: 10,
