@@ -17,7 +17,7 @@ from typing import Final
 
 import orjson
 
-from node.membership.joining import CALL_TIMEOUT_S, describe
+from node.membership.joining import CALL_TIMEOUT_S, fetch_status
 from node.storage.identity import DataMismatch, has_format_of
 from replication.log.marks import read_mark
 from replication.ports import Family, Store, StoreReader
@@ -102,12 +102,12 @@ class FirstDirectories:
 async def _founder_statuses(
     settings: ClusterSettings, node_id: str, cluster_id: str, timeout_s: float
 ) -> list[data_pb2.NodeStatus]:
-    """The status of the other founders that respond in time and have a catalog."""
+    """The status of the other founders that respond in time. One that has just restarted reports no catalog yet."""
     open_channel = partial(UnaryChannel, certificates=certificates_of(settings, NODE, node_id))
 
     async def status_of(address: str) -> data_pb2.NodeStatus | None:
         with contextlib.suppress(TimeoutError):
-            return await asyncio.wait_for(describe([address], open_channel), timeout_s)
+            return await asyncio.wait_for(fetch_status(address, open_channel), timeout_s)
         return None
 
     replies = await asyncio.gather(*(status_of(node.address) for node in settings.nodes if node.id != node_id))

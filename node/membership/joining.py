@@ -52,6 +52,17 @@ async def _call(
         await channel.close()
 
 
+async def fetch_status(
+    address: str, open_channel: OpenChannel, tls_errors: dict[str, str] | None = None
+) -> data_pb2.NodeStatus | None:
+    """The status and settings of the node at `address`, or None if it does not respond."""
+    request = data_pb2.StatusRequest(with_settings=True)
+    status: data_pb2.NodeStatus | None = await _call(
+        open_channel, address, services.ADMIN_STATUS, request, data_pb2.NodeStatus, tls_errors
+    )
+    return status
+
+
 async def describe(
     seeds: Sequence[str], open_channel: OpenChannel = UnaryChannel, tls_errors: dict[str, str] | None = None
 ) -> data_pb2.NodeStatus | None:
@@ -59,11 +70,8 @@ async def describe(
 
     Certificate problems are added to `tls_errors`, by address.
     """
-    request = data_pb2.StatusRequest(with_settings=True)
     for seed in seeds:
-        status: data_pb2.NodeStatus | None = await _call(
-            open_channel, seed, services.ADMIN_STATUS, request, data_pb2.NodeStatus, tls_errors
-        )
+        status = await fetch_status(seed, open_channel, tls_errors)
         if status is not None and status.catalog_version:
             return status
     return None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import socket
 from collections.abc import Iterator
@@ -13,9 +14,11 @@ import pytest
 from changing_catalog import ChangingCatalog
 
 from node.membership.enrollment import shared_settings
+from node.membership.founding import check_first_start
 from node.membership.home import removal_mark
 from node.process import startup
 from node.process.configuration import StartOptions, read_options
+from node.storage.identity import DataMismatch
 from topology.placement.nodes import layout_of
 from topology.settings.cluster import load_settings
 from wire import catalog_pb2, data_pb2
@@ -188,3 +191,13 @@ def test_a_directory_with_other_contents_is_rejected_and_left_unchanged(
     (tmp_path / name).write_text(text)
     assert reason in start_error(capsys, seed, tmp_path)
     assert [(path.name, path.read_text()) for path in tmp_path.iterdir()] == [(name, text)]
+
+
+def test_emptied_founder_is_refused_by_a_founder_that_reports_no_catalog_yet(seed: Seed) -> None:
+    seed.status.catalog_version = 0
+    seed.status.founders_met.append("n3")
+    port = int(seed.address.rpartition(":")[2])
+    first = SETTINGS.nodes[0].model_copy(update={"port": port})
+    settings = SETTINGS.model_copy(update={"nodes": [first, SETTINGS.nodes[2]]})
+    with pytest.raises(DataMismatch, match="n3 has run in this cluster before"):
+        asyncio.run(check_first_start(settings, "n3", "cluster"))
