@@ -131,5 +131,7 @@ async def check_restart(settings: ClusterSettings, node_id: str, cluster_id: str
     """
     if known := stored_directories(store):
         for status in await _founder_statuses(settings, node_id, cluster_id, RESTART_TIMEOUT_S):
-            if differing := _differing(known, status.first_directories):
+            # A lone emptied node has founded nothing. It stops itself when this node connects.
+            has_cluster = status.catalog_version or any(replica.applied_index > 1 for replica in status.replicas)
+            if has_cluster and (differing := _differing(known, status.first_directories)):
                 raise DataMismatch(_explain(node_id, status.node_id, differing))

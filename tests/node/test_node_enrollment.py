@@ -14,11 +14,12 @@ import pytest
 from changing_catalog import ChangingCatalog
 
 from node.membership.enrollment import shared_settings
-from node.membership.founding import check_first_start
+from node.membership.founding import FirstDirectories, check_first_start, check_restart
 from node.membership.home import removal_mark
 from node.process import startup
 from node.process.configuration import StartOptions, read_options
 from node.storage.identity import DataMismatch
+from node.storage.in_memory import MemoryStore
 from topology.placement.nodes import layout_of
 from topology.settings.cluster import load_settings
 from wire import catalog_pb2, data_pb2
@@ -193,11 +194,26 @@ def test_a_directory_with_other_contents_is_rejected_and_left_unchanged(
     assert [(path.name, path.read_text()) for path in tmp_path.iterdir()] == [(name, text)]
 
 
+def with_founder(seed: Seed):
+    """The settings of a cluster in which `seed` is the only founder besides n3."""
+    first = SETTINGS.nodes[0].model_copy(update={"port": int(seed.address.rpartition(":")[2])})
+    return SETTINGS.model_copy(update={"nodes": [first, SETTINGS.nodes[2]]})
+
+
 def test_emptied_founder_is_refused_by_a_founder_that_reports_no_catalog_yet(seed: Seed) -> None:
     seed.status.catalog_version = 0
     seed.status.founders_met.append("n3")
-    port = int(seed.address.rpartition(":")[2])
-    first = SETTINGS.nodes[0].model_copy(update={"port": port})
-    settings = SETTINGS.model_copy(update={"nodes": [first, SETTINGS.nodes[2]]})
     with pytest.raises(DataMismatch, match="n3 has run in this cluster before"):
-        asyncio.run(check_first_start(settings, "n3", "cluster"))
+        asyncio.run(check_first_start(with_founder(seed), "n3", "cluster"))
+
+
+def test_restart_is_refused_only_by_a_founder_that_has_run_another_cluster(seed: Seed) -> None:
+    store = MemoryStore()
+    FirstDirectories("n3", ["n1"], store, pytest.fail).compare("n1", {"n1": 1})
+    store.write_batch()
+    seed.status.catalog_version = 0
+    seed.status.first_directories["n1"] = 2
+    asyncio.run(check_restart(with_founder(seed), "n3", "cluster", store))
+    seed.status.replicas.add(applied_index=2)
+    with pytest.raises(DataMismatch, match="belongs to different clusters"):
+        asyncio.run(check_restart(with_founder(seed), "n3", "cluster", store))
