@@ -318,7 +318,7 @@ def compare(
     for result in _compare_stopped(data, partition) if is_stopped(data) else compare_running(data, partition):
         documents.append(partition_document(result))
         if not as_json:
-            say("\n".join(partition_lines(result, ClusterFolder(data).option)))
+            say("\n".join(partition_lines(result, ClusterFolder(data).command)))
     failed = [str(document["partition"]) for document in documents if not document["agrees"]]
     if as_json:
         _print(documents if partition is None else documents[0], indent=True)

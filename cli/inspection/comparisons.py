@@ -11,8 +11,8 @@ from typing import Any
 from cli.inspection.agreement import DIFFERENCES_MAX, Comparison, Difference, PartitionComparison
 from cli.inspection.names import Names
 from dynamo.keys import PARTITION_HASH_BYTES
-from local.base.invocation import TRIZONE
 from node.storage.keyspace import OWN_RECORDS, STREAMS
+from topology.status.recovery import Command
 
 DIFFERENCES_SHOWN = 20
 _TABLE_BYTES = len(OWN_RECORDS)
@@ -52,8 +52,8 @@ def _replica_document(name: str, found: Comparison, names: Names) -> dict[str, A
     }
 
 
-def partition_lines(result: PartitionComparison, data_option: str) -> Iterator[str]:
-    """Describe the result and what to do about it. `data_option` is appended to the suggested commands."""
+def partition_lines(result: PartitionComparison, command: Command) -> Iterator[str]:
+    """Describe the result and what to do about it. `command` formats the suggested commands."""
     title, index = f"partition {result.partition}", result.applied_index
     if not result.replicas:
         yield f"{title} NOT COMPARED: fewer than two nodes in this data directory hold a replica"
@@ -67,8 +67,8 @@ def partition_lines(result: PartitionComparison, data_option: str) -> Iterator[s
         else:
             yield from _replica_lines(name, found, result.names)
         if found.is_outvoted:
-            stop = f"`{TRIZONE} stop {name}{data_option}`, then " if result.is_running else ""
-            rebuild = f"`{TRIZONE} start {name} --rebuild{data_option}`"
+            stop = f"`{command(f'stop {name}')}`, then " if result.is_running else ""
+            rebuild = f"`{command(f'start {name} --rebuild')}`"
             yield f"  {name} differs from the majority; to rebuild it while its peers run, use {stop}{rebuild}"
     if any((found.differences or found.entries) and not found.is_outvoted for found in result.replicas.values()):
         yield "cannot tell which replica is right: no majority has the same data at one log index"

@@ -15,6 +15,7 @@ from itertools import islice
 from typing import Final
 
 from node.hosting.host import NodeHost
+from node.hosting.own_entries import commit_own
 from node.machine.state import PartitionState
 from node.storage import keyspace
 from node.storage.errors import StoreError
@@ -85,16 +86,10 @@ class ComparisonService:
         return None
 
     async def _propose(self, request: pb.CompareRequest) -> str | None:
-        replica = self._host.replicas[request.partition]
-        if not replica.group.is_ready_leader:
+        if not self._host.group(request.partition).is_ready_leader:
             return "the node is not the leader"
-        committed: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
-        replica.propose_own(
-            log_pb2.LogEntry(comparison_ids=[request.comparison_id]),
-            lambda is_committed: None if committed.done() else committed.set_result(is_committed),
-        )
-        self._host.wake(request.partition)
-        if not await committed:
+        entry = log_pb2.LogEntry(comparison_ids=[request.comparison_id])
+        if not await commit_own(self._host, request.partition, entry):
             return "leadership was lost during the request"
         # Otherwise the followers of an idle partition would learn of the commit only with a heartbeat.
         self._host.hurry()

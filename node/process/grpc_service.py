@@ -19,6 +19,7 @@ from node.background.expiry import FORCED_PAUSE_S, ExpirySweeper
 from node.background.tables import TableDaemon
 from node.faults.injector import FaultInjector
 from node.hosting.host import NodeHost
+from node.hosting.own_entries import commit_own
 from node.machine.history import History
 from node.membership.service import MembershipService
 from node.monitoring import raft_report, transaction_report
@@ -433,13 +434,7 @@ class NodeService:
         """Commit a command to the catalog, or abort the call. A retry is harmless even if the outcome was unknown."""
         if not is_command_allowed(command, self._host.level):
             await context.abort(grpc.StatusCode.FAILED_PRECONDITION, needs_finished_upgrade("This command"))
-        committed: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
-        self._host.replicas[CATALOG_PARTITION].propose_own(
-            log_pb2.LogEntry(catalog_commands=[command]),
-            lambda is_committed: None if committed.done() else committed.set_result(is_committed),
-        )
-        self._host.wake(CATALOG_PARTITION)
-        if not await committed:
+        if not await commit_own(self._host, CATALOG_PARTITION, log_pb2.LogEntry(catalog_commands=[command])):
             await context.abort(grpc.StatusCode.UNAVAILABLE, "leadership was lost during the request")
 
     async def _until_served(self, version: int) -> None:

@@ -115,7 +115,7 @@ class GroupJournal(Journal):
         self.missing_since_ms = decode_loss(store.get(Family.META, loss_key(group_id)), group_id)
         # Whether checksums of entries may be sent and stored, which needs level 13.
         self.uses_checksums = False
-        self.base_checksum = decode_base_checksum(store.get(Family.META, base_key(group_id)), group_id)
+        self.base_checksum = 0
         self._load()
         self._cache_ends()
         self.durable_index = self.last_index
@@ -123,7 +123,9 @@ class GroupJournal(Journal):
     def _load(self) -> None:
         store, group_id = self._store, self._group_id
         self._term, self._vote = decode_hard_state(store.get(Family.META, hard_state_key(group_id)), group_id)
-        self.entries.append(LogEntry(b"\x01", *decode_base(store.get(Family.META, base_key(group_id)), group_id)))
+        base = store.get(Family.META, base_key(group_id))
+        self.base_checksum = decode_base_checksum(base, group_id)
+        self.entries.append(LogEntry(b"\x01", *decode_base(base, group_id)))
         for key, record in store.scan(Family.LOG, *log_range(group_id)):
             command, index, term = decode_log_entry(key, record)
             last = self.entries[-1].index

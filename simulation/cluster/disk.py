@@ -18,8 +18,6 @@ class SimulatedStore(MemoryStore):
         self._world = world
         # The batches that a disk which ignores syncs could still lose, each with the time of its sync.
         self._synced: deque[tuple[float, _UnsyncedBatch]] = deque(maxlen=_FORGETTABLE_BATCHES_MAX)
-        # Whether the file SYNCED is ahead of the write-ahead log (node.storage.sync_mark).
-        self.is_short_of_sync_mark = False
 
     @property
     def has_open_batch(self) -> bool:

@@ -342,8 +342,7 @@ class Machine:
         """Claim the store for this node, as node.process.wiring does at startup. Succeeds even on a full disk."""
         is_new, is_full, store.is_full = identity_in(store) is None, store.is_full, False
         boot_id = f"{self.node_id} boot {self._boots}"
-        is_cut, store.is_short_of_sync_mark = store.is_short_of_sync_mark, False
-        if has_lost_power(store, boot_id) or is_cut:
+        if has_lost_power(store, boot_id):
             nonce["cut_nonce"] = self._randomness.getrandbits(64)
         claim(store, node_id=self.node_id, cluster_id=CLUSTER_ID, partitions=dict(self.placement), **nonce)
         record_boot(store, None if self.knobs.is_durable else boot_id)
@@ -406,9 +405,7 @@ class Machine:
 
     def cut_store(self, moment: float) -> SimulatedStore:
         """Return the store as of an earlier `moment`, after its node has found the file SYNCED ahead of the log."""
-        store = self.store.as_of(moment)
-        store.is_short_of_sync_mark = True
-        return self._claim(store)
+        return self._claim(self.store.as_of(moment), cut_nonce=self._randomness.getrandbits(64))
 
     def reboot(self, moment: float) -> SimulatedStore:
         """Start a new boot, and return the store as of an earlier `moment`, after its node has opened it."""

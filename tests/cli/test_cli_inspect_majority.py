@@ -62,7 +62,7 @@ def compare(**special: FakeNode) -> PartitionComparison:
 
 
 def text_of(result: PartitionComparison) -> str:
-    return "\n".join(partition_lines(result, ""))
+    return "\n".join(partition_lines(result, "trizone {}".format))
 
 
 def outvoted(result: PartitionComparison) -> list[str]:
