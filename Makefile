@@ -140,12 +140,16 @@ sim: $(TESTS) ## Run the deterministic simulation: SEEDS=N, SECONDS=S, or SEED=K
 soak: $(TESTS) compile ## Simulate all kinds of run for half an hour
 	@$(BIN)/python -m simulation --all --soak --seconds $(or $(SECONDS),1800) --first $(or $(FIRST),$$(date +%s))
 
-# This writes the table in docs/chaos/operating_under_fault.md.
-#   ACTIVITY=, FAULT=, VICTIM=, START=  run only a part, and leave the page unchanged
-#   SEED=K                              start the faults at other points
-#   TRACE=1                             print the event traces
+# These two write the tables in docs/chaos/operating_under_fault.md.
+#   ACTIVITY=, FAULT=, VICTIM=, DELAY=, START=  run only a part, and leave the page unchanged
+#   SEED=K                                      start the faults at other points, and sample other pairs
+#   TRACE=1                                     print the event traces
+MATRIX = $(BIN)/python -m simulation.matrix $(if $(ACTIVITY),--activity $(ACTIVITY)) $(if $(FAULT),--fault $(FAULT)) $(if $(VICTIM),--victim $(VICTIM)) $(if $(DELAY),--delay $(DELAY)) $(if $(START),--start $(START)) $(if $(SEED),--seed $(SEED)) $(if $(TRACE),--trace)
 matrix: $(TESTS) ## Simulate every single fault against every activity
-	@$(BIN)/python -m simulation.matrix $(if $(ACTIVITY),--activity $(ACTIVITY)) $(if $(FAULT),--fault $(FAULT)) $(if $(VICTIM),--victim $(VICTIM)) $(if $(START),--start $(START)) $(if $(SEED),--seed $(SEED)) $(if $(TRACE),--trace)
+	@$(MATRIX)
+
+pairs: $(TESTS) ## Simulate every pair of faults against the main activities
+	@$(MATRIX) --pairs
 
 # PAIRS="move+cut lost+split" selects pairs of events.
 model: $(TESTS) ## Search the model of replication exhaustively

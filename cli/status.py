@@ -58,6 +58,7 @@ from topology.settings.certificates import operator_certificates
 from topology.settings.cluster import ClusterSettings
 from topology.status.problems import hung_disk_problems, link_problems, space_problems
 from topology.status.recovery import recovery_problems
+from topology.status.slow_parts import slow_problems
 from topology.status.waiting import waiting_jobs, waiting_lines
 from wire.http2.client import TLS_ERROR
 from wire.tls import CertificateProblem
@@ -155,7 +156,7 @@ def _report(root: ClusterFolder, *, as_json: bool) -> bool:
         statuses = [response.status for response in responses[0] if response.status is not None]
         warnings = [line for lines in by_report.values() for line in lines] + key_warnings
         warnings += [problem.text for problem in (*space_problems(statuses), *link_problems(statuses))]
-        warnings += [problem.text for problem in hung_disk_problems(statuses)]
+        warnings += [problem.text for problem in (*hung_disk_problems(statuses), *slow_problems(statuses))]
         warnings += [problem.text for problem in recovery_problems(statuses, folder.command)]
         advice = advice_lines(found, settings.membership.replace_after_ms, folder.option)
         documents[region] = found.to_json() | {"warnings": warnings, "advice": advice} | encryption

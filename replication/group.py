@@ -10,6 +10,7 @@ import random
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+from replication.latencies import Latencies
 from replication.log.journal import GroupJournal
 from replication.membership import Membership
 from replication.outcomes import ProposalOutcome
@@ -63,6 +64,8 @@ class ReplicaParts:
     settings: ReplicationSettings
     # The time for replication.events, if it is not `monotonic`.
     event_time: Callable[[], float] | None = None
+    # Shared by all replicas of a node.
+    latencies: Latencies = field(default_factory=Latencies)
 
     def use_settings(self, settings: ReplicationSettings) -> None:
         """Replace the settings. Only the sizes of the log and of the append window may differ."""

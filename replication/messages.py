@@ -101,6 +101,9 @@ class Kind(enum.IntEnum):
     CHILD_MISSING = 47
     # The leader and a quorum contradict the follower's `committed` entry, so the follower must be rebuilt.
     DIVERGED = 48
+    # Nodes measure their links. The `chunk` of a ping is the sender's LatencyReport, and a pong echoes `sent_at`.
+    PING = 49
+    PONG = 50
 
 
 # The messages that are accepted only from members.
@@ -302,6 +305,7 @@ _WITH_CHUNK: Final = frozenset(
         Kind.READ_ROUNDS_CONFIRMED,
         Kind.APPENDS,
         Kind.APPENDS_OK,
+        Kind.PING,
     )
 )
 _SHARED: Final = frozenset((Kind.APPENDS, Kind.APPENDS_OK))

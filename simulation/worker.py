@@ -11,7 +11,7 @@ import sys
 import traceback
 
 from runtime import logs
-from simulation.batch.kinds import MATRIX, kind_of
+from simulation.batch.kinds import MATRIX, PAIRS, kind_of
 from simulation.batch.outcome import SeedOutcome, outcome_of
 from simulation.matrix.run import run_number
 from simulation.run import run_seed
@@ -20,7 +20,9 @@ from simulation.run import run_seed
 def run(seed: int, *, only: str = "", splits: bool | None = None) -> SeedOutcome:
     """Run one seed. An exception in the simulation itself is reported as a violation."""
     try:
-        return run_number(seed) if only == MATRIX else outcome_of(run_seed(seed, only=only, splits=splits))
+        if only in (MATRIX, PAIRS):
+            return run_number(seed, is_pair=only == PAIRS)
+        return outcome_of(run_seed(seed, only=only, splits=splits))
     except Exception:
         return SeedOutcome(seed=seed, violation=f"the simulation crashed:\n{traceback.format_exc()}")
 

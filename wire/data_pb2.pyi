@@ -571,16 +571,64 @@ class RouterHello(_message.Message):
     def __init__(self, router_id: _Optional[str] = ..., cluster_id: _Optional[str] = ..., az: _Optional[str] = ..., process_id: _Optional[bytes] = ..., stream: _Optional[int] = ..., level: _Optional[int] = ..., via: _Optional[str] = ...) -> None: ...
 
 class RouterFrame(_message.Message):
-    __slots__ = ("hello", "operations", "catalog_version", "is_encrypting")
+    __slots__ = ("hello", "operations", "catalog_version", "is_encrypting", "ping")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     OPERATIONS_FIELD_NUMBER: _ClassVar[int]
     CATALOG_VERSION_FIELD_NUMBER: _ClassVar[int]
     IS_ENCRYPTING_FIELD_NUMBER: _ClassVar[int]
+    PING_FIELD_NUMBER: _ClassVar[int]
     hello: RouterHello
     operations: _containers.RepeatedCompositeFieldContainer[Operation]
     catalog_version: int
     is_encrypting: bool
-    def __init__(self, hello: _Optional[_Union[RouterHello, _Mapping]] = ..., operations: _Optional[_Iterable[_Union[Operation, _Mapping]]] = ..., catalog_version: _Optional[int] = ..., is_encrypting: bool = ...) -> None: ...
+    ping: Ping
+    def __init__(self, hello: _Optional[_Union[RouterHello, _Mapping]] = ..., operations: _Optional[_Iterable[_Union[Operation, _Mapping]]] = ..., catalog_version: _Optional[int] = ..., is_encrypting: bool = ..., ping: _Optional[_Union[Ping, _Mapping]] = ...) -> None: ...
+
+class LatencySpan(_message.Message):
+    __slots__ = ("low_s", "high_s", "latest_s")
+    LOW_S_FIELD_NUMBER: _ClassVar[int]
+    HIGH_S_FIELD_NUMBER: _ClassVar[int]
+    LATEST_S_FIELD_NUMBER: _ClassVar[int]
+    low_s: float
+    high_s: float
+    latest_s: float
+    def __init__(self, low_s: _Optional[float] = ..., high_s: _Optional[float] = ..., latest_s: _Optional[float] = ...) -> None: ...
+
+class Ping(_message.Message):
+    __slots__ = ("sent_at", "round_trip", "lag_s")
+    SENT_AT_FIELD_NUMBER: _ClassVar[int]
+    ROUND_TRIP_FIELD_NUMBER: _ClassVar[int]
+    LAG_S_FIELD_NUMBER: _ClassVar[int]
+    sent_at: float
+    round_trip: LatencySpan
+    lag_s: float
+    def __init__(self, sent_at: _Optional[float] = ..., round_trip: _Optional[_Union[LatencySpan, _Mapping]] = ..., lag_s: _Optional[float] = ...) -> None: ...
+
+class LatencyReport(_message.Message):
+    __slots__ = ("round_trips", "syncs", "lag_s", "has_slow_reads")
+    class RoundTripsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: LatencySpan
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[_Union[LatencySpan, _Mapping]] = ...) -> None: ...
+    class SyncsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: LatencySpan
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[_Union[LatencySpan, _Mapping]] = ...) -> None: ...
+    ROUND_TRIPS_FIELD_NUMBER: _ClassVar[int]
+    SYNCS_FIELD_NUMBER: _ClassVar[int]
+    LAG_S_FIELD_NUMBER: _ClassVar[int]
+    HAS_SLOW_READS_FIELD_NUMBER: _ClassVar[int]
+    round_trips: _containers.MessageMap[str, LatencySpan]
+    syncs: _containers.MessageMap[str, LatencySpan]
+    lag_s: float
+    has_slow_reads: bool
+    def __init__(self, round_trips: _Optional[_Mapping[str, LatencySpan]] = ..., syncs: _Optional[_Mapping[str, LatencySpan]] = ..., lag_s: _Optional[float] = ..., has_slow_reads: bool = ...) -> None: ...
 
 class IndexUnits(_message.Message):
     __slots__ = ("index_id", "units", "ring_hash", "key_json", "vector_bytes")
@@ -651,20 +699,22 @@ class NodeHello(_message.Message):
     def __init__(self, node_id: _Optional[str] = ..., az: _Optional[str] = ..., cluster_id: _Optional[str] = ..., level: _Optional[int] = ...) -> None: ...
 
 class NodeFrame(_message.Message):
-    __slots__ = ("hello", "results", "catalog", "leaders", "hybrid_time", "waiting_for_disk")
+    __slots__ = ("hello", "results", "catalog", "leaders", "hybrid_time", "waiting_for_disk", "pong")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     RESULTS_FIELD_NUMBER: _ClassVar[int]
     CATALOG_FIELD_NUMBER: _ClassVar[int]
     LEADERS_FIELD_NUMBER: _ClassVar[int]
     HYBRID_TIME_FIELD_NUMBER: _ClassVar[int]
     WAITING_FOR_DISK_FIELD_NUMBER: _ClassVar[int]
+    PONG_FIELD_NUMBER: _ClassVar[int]
     hello: NodeHello
     results: _containers.RepeatedCompositeFieldContainer[Result]
     catalog: _catalog_pb2.Catalog
     leaders: _containers.RepeatedCompositeFieldContainer[PartitionLeader]
     hybrid_time: int
     waiting_for_disk: int
-    def __init__(self, hello: _Optional[_Union[NodeHello, _Mapping]] = ..., results: _Optional[_Iterable[_Union[Result, _Mapping]]] = ..., catalog: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ..., leaders: _Optional[_Iterable[_Union[PartitionLeader, _Mapping]]] = ..., hybrid_time: _Optional[int] = ..., waiting_for_disk: _Optional[int] = ...) -> None: ...
+    pong: Ping
+    def __init__(self, hello: _Optional[_Union[NodeHello, _Mapping]] = ..., results: _Optional[_Iterable[_Union[Result, _Mapping]]] = ..., catalog: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ..., leaders: _Optional[_Iterable[_Union[PartitionLeader, _Mapping]]] = ..., hybrid_time: _Optional[int] = ..., waiting_for_disk: _Optional[int] = ..., pong: _Optional[_Union[Ping, _Mapping]] = ...) -> None: ...
 
 class StatusRequest(_message.Message):
     __slots__ = ("with_settings", "hurry")
@@ -873,7 +923,7 @@ class CompareReply(_message.Message):
     def __init__(self, node_id: _Optional[str] = ..., cluster_id: _Optional[str] = ..., problem: _Optional[str] = ..., index: _Optional[int] = ..., replica_delay_ms: _Optional[int] = ..., rows: _Optional[_Iterable[_Union[RowDigest, _Mapping]]] = ..., is_last: bool = ..., names: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ...) -> None: ...
 
 class NodeStatus(_message.Message):
-    __slots__ = ("node_id", "az", "cluster_id", "catalog_version", "replicas", "connected_peers", "uptime_s", "pid", "connected_routers", "fault_injection", "faults", "damage", "disk_full", "cluster_level", "program_level", "compiled", "layout", "settings_json", "founders_met", "encryption", "routers", "throttling", "waiting_for_space", "first_directories", "detours", "hung_disk_operation", "has_slow_disk", "diverged")
+    __slots__ = ("node_id", "az", "cluster_id", "catalog_version", "replicas", "connected_peers", "uptime_s", "pid", "connected_routers", "fault_injection", "faults", "damage", "disk_full", "cluster_level", "program_level", "compiled", "layout", "settings_json", "founders_met", "encryption", "routers", "throttling", "waiting_for_space", "first_directories", "detours", "hung_disk_operation", "has_slow_disk", "diverged", "latencies", "slow_nodes")
     class WaitingForSpaceEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -930,6 +980,8 @@ class NodeStatus(_message.Message):
     HUNG_DISK_OPERATION_FIELD_NUMBER: _ClassVar[int]
     HAS_SLOW_DISK_FIELD_NUMBER: _ClassVar[int]
     DIVERGED_FIELD_NUMBER: _ClassVar[int]
+    LATENCIES_FIELD_NUMBER: _ClassVar[int]
+    SLOW_NODES_FIELD_NUMBER: _ClassVar[int]
     node_id: str
     az: str
     cluster_id: str
@@ -958,7 +1010,9 @@ class NodeStatus(_message.Message):
     hung_disk_operation: str
     has_slow_disk: bool
     diverged: _containers.MessageMap[int, Divergence]
-    def __init__(self, node_id: _Optional[str] = ..., az: _Optional[str] = ..., cluster_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[ReplicaStatus, _Mapping]]] = ..., connected_peers: _Optional[_Iterable[str]] = ..., uptime_s: _Optional[float] = ..., pid: _Optional[int] = ..., connected_routers: _Optional[int] = ..., fault_injection: bool = ..., faults: _Optional[_Iterable[str]] = ..., damage: _Optional[str] = ..., disk_full: bool = ..., cluster_level: _Optional[int] = ..., program_level: _Optional[int] = ..., compiled: bool = ..., layout: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ..., settings_json: _Optional[bytes] = ..., founders_met: _Optional[_Iterable[str]] = ..., encryption: _Optional[_Union[NodeEncryption, _Mapping]] = ..., routers: _Optional[_Iterable[_Union[RouterVersion, _Mapping]]] = ..., throttling: _Optional[_Iterable[_Union[_catalog_pb2.Throttling, _Mapping]]] = ..., waiting_for_space: _Optional[_Mapping[str, str]] = ..., first_directories: _Optional[_Mapping[str, int]] = ..., detours: _Optional[_Mapping[str, str]] = ..., hung_disk_operation: _Optional[str] = ..., has_slow_disk: bool = ..., diverged: _Optional[_Mapping[int, Divergence]] = ...) -> None: ...
+    latencies: LatencyReport
+    slow_nodes: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, node_id: _Optional[str] = ..., az: _Optional[str] = ..., cluster_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[ReplicaStatus, _Mapping]]] = ..., connected_peers: _Optional[_Iterable[str]] = ..., uptime_s: _Optional[float] = ..., pid: _Optional[int] = ..., connected_routers: _Optional[int] = ..., fault_injection: bool = ..., faults: _Optional[_Iterable[str]] = ..., damage: _Optional[str] = ..., disk_full: bool = ..., cluster_level: _Optional[int] = ..., program_level: _Optional[int] = ..., compiled: bool = ..., layout: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ..., settings_json: _Optional[bytes] = ..., founders_met: _Optional[_Iterable[str]] = ..., encryption: _Optional[_Union[NodeEncryption, _Mapping]] = ..., routers: _Optional[_Iterable[_Union[RouterVersion, _Mapping]]] = ..., throttling: _Optional[_Iterable[_Union[_catalog_pb2.Throttling, _Mapping]]] = ..., waiting_for_space: _Optional[_Mapping[str, str]] = ..., first_directories: _Optional[_Mapping[str, int]] = ..., detours: _Optional[_Mapping[str, str]] = ..., hung_disk_operation: _Optional[str] = ..., has_slow_disk: bool = ..., diverged: _Optional[_Mapping[int, Divergence]] = ..., latencies: _Optional[_Union[LatencyReport, _Mapping]] = ..., slow_nodes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class NodeEncryption(_message.Message):
     __slots__ = ("root_key_id", "is_rewriting", "problem")

@@ -1,13 +1,14 @@
-"""Finds a way around a cut link, and opens streams along it. Routers and nodes use it (docs/decisions/0045).
+"""Finds a way around a cut or slow link, and opens streams along it. Routers and nodes use it (docs/decisions/0045).
 
 A detour leads through one other node, which relays the stream (node.relay.service). The two ends speak the same
 protocol as on a direct stream. Invariant: nothing is sent until a caller suspects a link, and a detour ends as soon as
-the direct link responds again.
+the direct link is about as fast again.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import Any, Final
@@ -15,6 +16,7 @@ from typing import Any, Final
 import grpc.aio
 from h2.exceptions import ProtocolError
 
+from runtime.latency import slow_above_s
 from runtime.logs import get_logger
 from runtime.tasks import TaskOwner
 from wire.data_pb2 import RelayFrame, RelayHello
@@ -27,6 +29,8 @@ log = get_logger()
 PROBE_S: Final = 0.5
 # How many neighbors one check tries, at the same time. The next check continues with the others.
 RELAYS_PROBED_MAX: Final = 4
+# A direct link is slow if this many probes in a row take clearly longer than the recent ones along a detour.
+_PROBES_COMPARED: Final = 3
 # The pause between two checks of one link.
 RECHECK_S: Final = 0.5
 # The exceptions with which the network or a node can end a relayed stream.
@@ -90,9 +94,9 @@ class Detours:
                 self._set(target, via)
 
     async def _follow(self, target: str) -> None:
-        failures = 0
+        failures, relayed_s = 0, deque[float](maxlen=_PROBES_COMPARED)
         while True:
-            via = await self._choose(target)
+            via = await self._choose(target, relayed_s)
             failures = failures + 1 if via is None else 0
             # A busy machine can make every probe of one round late, which should not end a detour.
             if failures != 1:
@@ -111,19 +115,32 @@ class Detours:
         if via:
             self.via[target] = via
 
-    async def _choose(self, target: str) -> str | None:
+    async def _choose(self, target: str, relayed_s: deque[float]) -> str | None:
         """Return the node through which to reach `target`, "" for the direct link, or None if no detour was found.
 
         The direct link is probed last. Otherwise a node that was only paused or restarting would get a detour.
         """
-        current = self.via.get(target, "")
+        current, time = self.via.get(target, ""), asyncio.get_running_loop().time
         others = [node_id for node_id in self._neighbors() if node_id not in (target, current, *self.via)]
         attempt = self._attempts[target] = self._attempts.get(target, -1) + 1
         first = attempt * RELAYS_PROBED_MAX % max(1, len(others))
         for relays in ([current] if current else [], (others[first:] + others[:first])[:RELAYS_PROBED_MAX]):
+            started = time()
             if via := await self._first_to_reach(target, relays):
-                return "" if await self._probe(target, target) else via
+                relayed_s.append(time() - started)
+                return "" if await self._is_direct_fast(target, slow_above_s(min(relayed_s))) else via
         return None
+
+    async def _is_direct_fast(self, target: str, limit_s: float) -> bool:
+        """Whether the direct link responds, and at least once within `limit_s`."""
+        time = asyncio.get_running_loop().time
+        for _ in range(_PROBES_COMPARED):
+            started = time()
+            if not await self._probe(target, target):
+                return False
+            if time() - started <= limit_s:
+                return True
+        return False
 
     async def _first_to_reach(self, target: str, relays: list[str]) -> str | None:
         probes = [asyncio.ensure_future(self._probe(target, via)) for via in relays]

@@ -101,6 +101,8 @@ LOG_CHECKS_LEVEL = 13
 REUSED_PARTITION_IDS_LEVEL = 13
 # The replicas of a running cluster can be compared (Admin.Compare and LogEntry.comparison_ids).
 COMPARISONS_LEVEL = 13
+# Nodes and routers measure their links and disks with pings, and the status of a node reports the results.
+LATENCIES_LEVEL = 13
 
 # The level that each CatalogCommand requires. An older catalog replica would ignore an unknown command and diverge.
 # `set_level` requires none, because it is proposed only when every process supports the new level.

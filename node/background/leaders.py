@@ -86,6 +86,7 @@ class LeaderDaemon:
                 and preferred != self._host.settings.node_id
                 and self._is_connected(preferred)
                 and group.is_nearly_caught_up(preferred)
+                and preferred not in group.parts.latencies.slow.until
             )
             if not wants_to_move:
                 self._settled_since.pop(group_id, None)

@@ -103,8 +103,13 @@ class ReportSender:
             report.is_relayed = True
         else:
             call = self._shape_call(node_id, self._call_to(address))
+        latencies = self._host.latency_watch.latencies
+        if node_id in latencies.slow.until:
+            self._detours.suspect(node_id)
+        # A slow link may be the only way to the catalog's leader.
+        timeout_s = _CALL_TIMEOUT_S + (0.0 if report.is_relayed else latencies.round_trip_s([node_id]))
         try:
-            reply: data_pb2.NodeReportReply = await call(report, timeout=_CALL_TIMEOUT_S)
+            reply: data_pb2.NodeReportReply = await call(report, timeout=timeout_s)
         except BROKEN:
             self._detours.suspect(node_id)
             return None

@@ -20,6 +20,7 @@ from node.base.transaction_statistics import TransactionStatistics
 from node.hosting.colocated_reads import ColocatedReads
 from node.hosting.diverged_replicas import DivergedReplicas
 from node.hosting.known_catalog import KnownCatalog
+from node.hosting.latency_watch import LatencyWatch
 from node.hosting.node_directory import NodeDirectory
 from node.hosting.replica import Replica
 from node.hosting.replica_registry import NodeParts, Replicas
@@ -32,6 +33,7 @@ from node.reads.disk_reads import DiskReads
 from node.reads.range_slices import RangeSlices
 from node.sessions.router import RouterSession
 from replication.batching.heartbeats import ALL_GROUPS
+from replication.latencies import Latencies
 from replication.membership import Membership
 from replication.messages import Kind, PeerMessage
 from replication.ports import Store
@@ -98,6 +100,7 @@ class NodeHost:
             clock=clock,
             hybrid_clock=self.hybrid_clock,
             randomness=randomness,
+            latencies=Latencies(),
             range_slices=self._range_slices,
             disk_reads=self.disk_reads,
             compute=partial(self._compute, "writes"),
@@ -113,6 +116,7 @@ class NodeHost:
         self.sessions = self._routers.sessions
         turns = Turns(parts, self.replicas, self._routers, links, loop, metrics, self.message_arrived, stop_process)
         self._turns, self.manager, self.quiescence = turns, turns.manager, turns.quiescence
+        self.latency_watch = LatencyWatch(parts, self.replicas, turns, links)
         self.manager.births.on_pause = metrics.split_pause_seconds.observe
         self.diverged = DivergedReplicas(self.replicas, keep_copy, self._read_in_thread, self._replace_replica)
         # These are called for every message, append or response, so they are bound directly instead of wrapped.
@@ -200,6 +204,9 @@ class NodeHost:
         if kind is Kind.HEARTBEATS or kind is Kind.HEARTBEATS_OK:
             self.quiescence.heartbeats.arrived(sender, message)
             return
+        if kind is Kind.PING or kind is Kind.PONG:
+            self.latency_watch.arrived(sender, message)
+            return
         if self.quiescence.is_on:
             self.quiescence.end()
         if kind is Kind.APPENDS or kind is Kind.APPENDS_OK:
@@ -240,8 +247,8 @@ class NodeHost:
             self.metrics.snapshot_bytes.inc(len(message.chunk))
         elif kind is Kind.HEARTBEAT and group.follower.has_dropped_chunk and self._admit_snapshot():
             group.follower.restart_snapshot(sender)
-        elif message.is_optional and self.has_slow_disk and self.hung_operation is None:
-            text = f"declined to take over from {sender}, because its own disk is slow"
+        elif message.is_optional and (self.has_slow_disk or self.latency_watch.is_slow) and not self.hung_operation:
+            text = f"declined to take over from {sender}, because its own disk or network is slow"
             group.engine.events.record_attempt("declined", text)
             return  # a refusal would also rule this node out for necessary transfers
         group.receive(sender, message)
@@ -287,6 +294,7 @@ class NodeHost:
     @stops_process
     def peer_disconnected(self, peer: str) -> None:
         self.manager.connected_peers.pop(peer, None)
+        self.latency_watch.forget(peer)
         self._notify_groups(lambda group: group.peer_disconnected(peer))
 
     @stops_process
@@ -322,6 +330,7 @@ class NodeHost:
         """Schedule a turn for groups with a timer due. Call it every few milliseconds, or as `quiescence` specifies."""
         now = self._monotonic()
         self.disk_reads.probe_if_slow(now, self.led_groups)
+        self.latency_watch.timer(now)
         is_reading = bool(self.disk_reads.watch.running)
         if is_reading:
             self.quiescence.end()
@@ -344,6 +353,10 @@ class NodeHost:
             return
         self.hung_operation = "sync" if is_sync_hung else "read" if is_read_hung else None
         is_hung = self.hung_operation is not None
+        if overdue == "sync" and self.latency_watch.is_on:
+            # This node's vote would wait for the disk too, so only a voter that can do without it may take over.
+            self.latency_watch.hand_over(now, syncs.watch.poll(now))
+            overdue = None
         for group_id, replica in self.replicas.items():
             replica.group.election.is_disk_hung = is_hung
             if overdue and replica.transfer.try_hand_over(now, can_commit=overdue != "sync", is_optional=not is_hung):

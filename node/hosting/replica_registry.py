@@ -26,6 +26,7 @@ from node.reads.disk_reads import DiskReads
 from node.reads.range_slices import RangeSlices
 from node.storage.shared_prefixes import SharedPrefixes
 from replication.group import ReplicaParts
+from replication.latencies import Latencies
 from replication.log.group_records import (
     put_known_membership,
     read_known_membership,
@@ -59,6 +60,7 @@ class NodeParts:
     clock: Clock
     hybrid_clock: HybridClock
     randomness: random.Random
+    latencies: Latencies
     range_slices: RangeSlices
     disk_reads: DiskReads
     compute: Compute
@@ -137,6 +139,7 @@ class Replicas(dict[int, Replica]):
                 randomness=parts.randomness,
                 settings=settings.replication,
                 event_time=event_clock(parts.clock),
+                latencies=parts.latencies,
             )
         )
         group.recovery.set_known_membership(self.known_membership(group_id))

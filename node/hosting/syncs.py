@@ -6,6 +6,7 @@ that depends on a journal write is sent only after the sync that covers that wri
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping
 from typing import Final
 
@@ -15,11 +16,13 @@ from node.base.interfaces import HostSettings, Links, Loop
 from node.hosting.durability import Durability
 from replication.batching.appends import drop_group
 from replication.messages import Kind, Message
-from replication.ports import Store
+from replication.ports import Family, Store
 from replication.raft.replica import RaftReplica
+from runtime.latency import Latency
 
 # The process stops if a sync takes longer than this.
 SYNC_STUCK_S: Final = 30.0
+_UNUSED_KEY: Final = b"disk-probe"
 
 # A message that waits for a sync: (target node, group id, message).
 Held = tuple[str, int, Message]
@@ -50,7 +53,9 @@ class Syncs:
         self._ended = ended
         self.durability: Durability[Held] = Durability()
         self.watch = DiskWatch("sync", settings.replication.election_timeout_max_s)
+        self.latency = Latency()
         self._sync_number = 0
+        self._ended_at = -math.inf
         # The groups with journal writes since the last sync started.
         self._unsynced: set[int] = set()
 
@@ -84,13 +89,18 @@ class Syncs:
         if not self._settings.durable:
             self._ended(covered, None)
             return
-        self._sync_number = self.watch.started(self._monotonic())
+        now = self._monotonic()
+        self._sync_number = self.watch.started(now)
+        self.latency.started(now)
         self._loop.sync_in_thread(self._store.sync, lambda error: self._ended(covered, error))
 
     def release(self, covered: Covered) -> list[int]:
         """After a successful sync, send the messages that it releases. Return the groups that can commit or apply."""
         if self.watch.running:
-            self._metrics.sync_seconds.observe(self.watch.ended(self._sync_number, self._monotonic()))
+            self._ended_at = self._monotonic()
+            seconds = self.watch.ended(self._sync_number, self._ended_at)
+            self._metrics.sync_seconds.observe(seconds)
+            self.latency.completed(seconds)
         committing: list[int] = []
         for group, index in covered:
             if self._groups.get(group.group_id) is not group:
@@ -100,6 +110,15 @@ class Syncs:
         for target, group_id, message in self.durability.sync_ended():
             self._links.send(target, group_id, message)
         return committing
+
+    def try_probe(self, now: float) -> bool:
+        """Request a sync that only measures the disk, if it has been idle for long enough. The caller starts a turn."""
+        if self.durability.must_hold or now - self._ended_at < 2 * self.latency.completed_s:
+            return False
+        # Without a write, a sync would have nothing to do.
+        self._store.delete(Family.META, _UNUSED_KEY)
+        self.durability.journal_changed()
+        return True
 
     def check_hung(self, now: float) -> bool:
         """Return whether the running sync hangs. Raises TimeoutError after SYNC_STUCK_S."""

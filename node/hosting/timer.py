@@ -36,6 +36,7 @@ class HostTimer:
 
     def _schedule(self, seconds: float) -> None:
         self._number = number = self._number + 1
+        self._host.latency_watch.timer_scheduled(seconds)
         self._call_later(seconds, lambda: self._fire(number))
 
     def _fire(self, number: int) -> None:

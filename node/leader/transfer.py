@@ -19,6 +19,7 @@ TRANSFER_CHECK_S: Final = 1.0
 TRANSFER_PAUSE_S: Final = 0.5
 # A leader with a hung disk starts a transfer at most this often, so that it still serves cached items in between.
 HAND_OVER_RETRY_S: Final = 1.0
+SLACK_S_MAX: Final = 5.0
 
 
 class Transfer:
@@ -66,7 +67,7 @@ class Transfer:
             return
         if not self._checking_until:
             leader.electable.clear()
-        self._target, self._is_invited, self._checking_until = target, False, now + TRANSFER_CHECK_S
+        self._target, self._is_invited, self._checking_until = target, False, now + TRANSFER_CHECK_S + self._slack_s()
         self._can_commit, self._reason = can_commit, reason
         if self.can_check:
             leader.check_transfer(target, is_optional=is_optional)
@@ -91,6 +92,26 @@ class Transfer:
         self.start(now, None, reason, can_commit=can_commit, is_optional=is_optional)
         return True
 
+    def try_hand_over_to(self, now: float, target: str) -> bool:
+        """Start a transfer to a faster voter, unless one is in progress. Return whether it was started.
+
+        It skips the first step, which a slow link would delay: the target is known to have a majority.
+        """
+        leader = self._group.leader
+        if leader is None or self.paused_until or now < self._hand_over_at:
+            return False
+        leader.electable.add(target)
+        self._target, self._is_invited, self._can_commit = target, False, False
+        self._reason = f"{target} can commit faster"
+        self._checking_until, self.paused_until = 0.0, now + TRANSFER_PAUSE_S
+        self._hand_over_at = now + HAND_OVER_RETRY_S
+        return True
+
+    def _slack_s(self) -> float:
+        """Return how much longer each step takes if the leader's majority includes a slow part."""
+        parts = self._group.parts
+        return min(SLACK_S_MAX, parts.latencies.election_s(parts.self_id, self._group.members.quorums))
+
     def _candidates(self) -> list[str]:
         leader = self._group.leader
         return [] if leader is None else [voter for voter in sorted(leader.electable) if self._target in (None, voter)]
@@ -100,7 +121,7 @@ class Transfer:
         if not self._checking_until:
             return
         if self._candidates():
-            self.paused_until = now + TRANSFER_PAUSE_S
+            self.paused_until = now + TRANSFER_PAUSE_S + self._slack_s()
         if self.paused_until or now >= self._checking_until or not self._group.is_leader:
             self._checking_until = 0.0
 
@@ -116,7 +137,8 @@ class Transfer:
             self._refused = refused
             if self._is_invited:
                 # A write that is appended before the target's vote request arrives would make the target lose.
-                self.paused_until = now + max(TRANSFER_PAUSE_S, group.parts.settings.election_timeout_min_s)
+                pause_s = max(TRANSFER_PAUSE_S, group.parts.settings.election_timeout_min_s)
+                self.paused_until = now + pause_s + self._slack_s()
         is_refused = self._target in refused or (bool(refused) and not group.members.transfer_candidates)
         if now >= self.paused_until or is_refused or not group.is_leader:
             self.paused_until = 0.0

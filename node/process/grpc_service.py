@@ -24,7 +24,7 @@ from node.machine.history import History
 from node.membership.service import MembershipService
 from node.monitoring import raft_report, transaction_report
 from node.monitoring.comparison import ComparisonService
-from node.sessions.router import QUEUED_BYTES_MAX, RouterSession
+from node.sessions.router import QUEUED_BYTES_MAX, RouterSession, has_content
 from node.splitting.service import SplitService
 from node.storage.replica_sizes import Size
 from runtime import compiled
@@ -182,7 +182,7 @@ class NodeService:
 
     def _stamp(self, session: RouterSession, frame: data_pb2.NodeFrame) -> bool:
         """Complete an outgoing frame and count it. Return False if it is empty and need not be sent."""
-        if not (frame.results or frame.leaders or frame.HasField("catalog")):
+        if not has_content(frame):
             return False
         frame.hybrid_time = self._host.hybrid_clock.reading()
         if session.waiting_for_disk and self._host.level >= DISK_WAITS_LEVEL:
@@ -215,6 +215,8 @@ class NodeService:
         if frame.catalog_version > session.catalog_version:
             self._tables.router_advanced(session.catalog_version, frame.catalog_version)
             session.catalog_version = frame.catalog_version
+        if frame.HasField("ping"):
+            session.pong(frame.ping, self._host.latency_watch.lag.seconds)
         # Copy to a list, because iterating over a protobuf repeated field ends with a costly exception.
         operations = frame.operations[:]
         if not operations:
@@ -277,6 +279,7 @@ class NodeService:
         )
         for session in host.sessions:
             status.routers.add(router_id=session.router_id, catalog_version=session.catalog_version)
+        host.latency_watch.describe(status, host.sessions)
         # A router's newest stream is its current one.
         detours = {session.router_id: session.via for session in host.sessions if not session.is_outdated}
         status.detours.update({name: via for name, via in (detours | self._tables.detours.via).items() if via})

@@ -58,7 +58,8 @@ class MessageRelay:
         if target not in self._detours.via:
             if message.kind in _REQUESTS:
                 now = self._monotonic()
-                if now - self._waiting_since.setdefault(target, now) > PROBE_S:
+                is_late = now - self._waiting_since.setdefault(target, now) > PROBE_S
+                if is_late or target in self._host.latency_watch.latencies.slow.until:
                     self._call_soon(self._detours.suspect, target)
             return False
         if target not in self._queued:

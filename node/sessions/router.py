@@ -78,6 +78,8 @@ class RouterSession:
         self.catalog_version = 0
         # The highest cluster level that the router supports (wire.levels).
         self.level = 0
+        # The router's latest measurement of this stream.
+        self.round_trip: data_pb2.LatencySpan | None = None
         self.in_flight = 0
         # How many gets and writes among them wait for a disk read. The router holds no batch back for those.
         self.waiting_for_disk = 0
@@ -253,6 +255,13 @@ class RouterSession:
         self._frame.leaders.add(partition=partition, leader=leader or "", term=term)
         self._touch()
 
+    def pong(self, ping: data_pb2.Ping, lag_s: float) -> None:
+        """Respond to a ping without a turn, which would end the node's quiescence."""
+        self.round_trip = ping.round_trip
+        self._frame.pong.sent_at, self._frame.pong.lag_s = ping.sent_at, lag_s
+        if not self._is_dirty:
+            self.wake()
+
     def wake(self) -> None:
         """Send the queued responses directly, or wake the writer task. Called once per turn for a dirty session."""
         self._is_dirty = False
@@ -288,8 +297,11 @@ class RouterSession:
 
     @property
     def _has_small(self) -> bool:
-        frame = self._frame
-        return bool(self._full_frames or self._results or frame.leaders or frame.HasField("catalog"))
+        return bool(self._full_frames) or has_content(self._frame)
+
+
+def has_content(frame: data_pb2.NodeFrame) -> bool:
+    return bool(frame.results or frame.leaders or frame.HasField("catalog") or frame.HasField("pong"))
 
 
 def mark_outdated(sessions: Iterable[RouterSession], newest: RouterSession) -> None:

@@ -57,6 +57,8 @@ class Election:
         self.may_refuse_temporarily = False
         # The voters that have responded to this replica's latest TRANSFER_POLL.
         self._polled: set[str] = set()
+        # When this replica last voted, for itself or for another.
+        self._voted_at = -math.inf
         # Before a restart, this replica may have been part of a leader's lease. It therefore starts as if it had just
         # heard from a leader and granted a short lease.
         self.leader_contact_at = parts.monotonic()
@@ -109,6 +111,10 @@ class Election:
             if now < self.promised_until:
                 engine.set_election_deadline(self.promised_until)
             return
+        if engine.leader_id is None and now < self._voted_at + self._election_s():
+            # A new term would discard the votes that are still waiting for a slow disk or link.
+            engine.set_election_deadline(now + self._parts.settings.heartbeat_s)
+            return
         self.pre_vote_attempts = 1 if engine.leader_id is not None else self.pre_vote_attempts + 1
         if self.pre_vote_attempts <= QUICK_PRE_VOTES_MAX:
             engine.set_election_deadline(
@@ -130,6 +136,9 @@ class Election:
         request = Message(Kind.PRE_VOTE_REQUEST, engine.term + 1, index=journal.last_index, log_term=journal.last_term)
         for voter in self._members.other_voters:
             self._members.send(voter, request)
+
+    def _election_s(self) -> float:
+        return self._parts.latencies.election_s(self._parts.self_id, self._members.quorums)
 
     def _obstacle(self) -> str:
         """Explain why this replica will not campaign now."""
@@ -156,7 +165,7 @@ class Election:
         return self._members.is_quorum_with(self._pre_votes)
 
     def on_transfer_check(self, leader: str, message: Message, *, is_behind: bool) -> None:
-        """Find out for the leader whether this replica could win. The leader's own vote is certain."""
+        """Find out for the leader whether this replica could win with the leader's vote."""
         if not self._engine.follows(leader, message.term):
             return
         if not (self._accepts_transfer and self.may_lead) or self.is_disk_hung or is_behind:
@@ -198,7 +207,7 @@ class Election:
     def campaign(self, kind: Kind, *, is_transfer: bool = False) -> None:
         """Start a new term and send a vote request of the given kind to every other voter."""
         engine, journal = self._engine, self._journal
-        self._pre_vote_term, self.votes = 0, set()
+        self._pre_vote_term, self.votes, self._voted_at = 0, set(), self._parts.monotonic()
         self.renew_candidacy()
         if not self._members.is_any_peer_connected:
             engine.restart_election_timer(self._parts.monotonic())
@@ -306,6 +315,7 @@ class Election:
             nonce, entry = journal.rebuild_nonce or 0, self._checks.newest_committed()
             vote = Message(Kind.VOTE_GRANTED, request.term, candidacy=request.candidacy, nonce=nonce, committed=entry)
             self._members.send(candidate, vote, durable=True)
+            self._voted_at = self._parts.monotonic()
             self._events.record("vote", f"voted for {candidate} in term {request.term}")
         elif request.term < self._engine.term:
             self.record_refusal(candidate, request, f"term {self._engine.term} has already started")

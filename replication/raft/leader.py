@@ -252,13 +252,16 @@ class Leader:
                 self._members.send(voter, Message(Kind.TRANSFER_CHECK, self._engine.term, is_optional=is_optional))
 
     def transfer(self, target: str | None, reason: str) -> bool:
-        """Ask a voter with the whole log to campaign (Raft dissertation section 3.10). False if no voter qualifies."""
-        members = self._members
+        """Ask a voter with the whole log to campaign (Raft dissertation section 3.10). False if no voter qualifies.
+
+        A slow leader does not wait for acknowledgements. The stream delivers its request after the entries.
+        """
+        members, is_slow = self._members, self._parts.self_id in self._parts.latencies.slow.until
         for voter in members.transfer_candidates:
             # The match index would not do, because it waits for this leader's own sync, which may hang.
             progress = self.replicator.followers[voter]
-            is_caught_up = progress.is_trusted and progress.acknowledged_index == self._journal.last_index
-            if is_caught_up and target in (None, voter):
+            index = progress.next_index - 1 if is_slow and not progress.is_probing else progress.acknowledged_index
+            if progress.is_trusted and index == self._journal.last_index and target in (None, voter):
                 self.has_offered_transfer = True
                 because = f", because {reason}" if reason else ""
                 self._engine.events.record_attempt("transfer", f"asked {voter} to take over{because}")

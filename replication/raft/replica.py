@@ -218,7 +218,7 @@ class RaftReplica:
             if engine.election_deadline < now and (self.members.is_any_peer_connected or not self.election.may_lead):
                 self._start_pre_vote(now)
             is_due = now > engine.election_deadline
-        elif leader.replicator.has_quorum(self.parts.settings.election_timeout_max_s):
+        elif leader.replicator.has_slow_quorum(self.parts.settings.election_timeout_max_s):
             is_due = now > leader.replicator.heartbeat_due
         else:
             silent_ms = self.parts.settings.election_timeout_max_s * 1000

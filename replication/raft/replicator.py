@@ -81,6 +81,11 @@ class Replicator:
                 return True
         return False
 
+    def has_slow_quorum(self, within_s: float) -> bool:
+        """Like `has_quorum`, but also waits for the round trip of a slow link, which may be the only one left."""
+        latencies = self._parts.latencies
+        return self.has_quorum(within_s) or self.has_quorum(within_s + latencies.round_trip_s(self._members.ring))
+
     def quorum_index(self) -> int:
         """The highest index that a quorum has synced, including the leader. This runs for every acknowledgement."""
         followers, highest = self.followers, 0
@@ -100,10 +105,10 @@ class Replicator:
         Otherwise the first responsive voter in `members.ring` is chosen. All groups on this node then choose the same
         peer, so their messages can share frames.
         """
-        chosen = None
+        chosen, slow = None, self._parts.latencies.slow.until
         for voter in self._members.sufficient_voters:
             progress = self.followers[voter]
-            if chosen is not None and not progress.serves_reads:
+            if (chosen is not None and not progress.serves_reads) or voter in slow:
                 continue
             if now - progress.contact_at < 2 * self._parts.settings.heartbeat_s and progress.keeps_up(now):
                 if progress.serves_reads:

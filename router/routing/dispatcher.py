@@ -20,6 +20,7 @@ from router.routing.catalog_copy import CatalogCopy
 from router.routing.discovery import Discovery, NodeSources
 from router.routing.known_nodes import KnownNodes
 from router.routing.link_queue import LinkQueue
+from router.routing.node_latencies import NodeLatencies
 from router.routing.node_link import NodeLink
 from router.routing.pending import Pending
 from router.routing.state import RoutingState
@@ -31,7 +32,7 @@ from topology.settings.cluster import ClusterSettings
 from wire import catalog_pb2, data_pb2
 from wire.detours import Detours
 from wire.http2.unary import UnaryChannel
-from wire.levels import LEVEL
+from wire.levels import LATENCIES_LEVEL, LEVEL
 from wire.services import RELAY_ROUTER, OpenPipeChannel, open_pipe_channel
 from wire.tls_roles import ROUTER
 
@@ -85,6 +86,7 @@ class Dispatcher:
         self._detours = None if node_sources is None else self._create_detours(node_sources)
         self._ids = count(1)
         self._timer: asyncio.TimerHandle | None = None
+        self._timer_due_s = self._now_s()
         self._is_idle = False
         # The node whose results are being handled, or "" between frames. Traced responses report it.
         self.responding_node = ""
@@ -100,6 +102,7 @@ class Dispatcher:
             replica_delay_ms=settings.replication.replica_delay_ms,
         )
         self.state.on_split = self._learn_split
+        self._latencies = NodeLatencies(self.state.slow_nodes)
 
     def _create_detours(self, node_sources: NodeSources) -> Detours:
         return Detours(
@@ -223,6 +226,9 @@ class Dispatcher:
 
     def _tick(self) -> None:
         now_s = self._now_s()
+        if self._copy.level >= LATENCIES_LEVEL:
+            for node_id, ping in self._latencies.pings(self.state.live_nodes, now_s, self._timer_due_s):
+                self._links[node_id].ping(ping)
         self.state.tick(now_s)
         if self._detours is not None:
             self._follow_detours(self._detours, now_s)
@@ -233,13 +239,16 @@ class Dispatcher:
         self._counts.repeats = self.state.repeats
         self._counts.late_results = self.state.late_results
         self._is_idle = self.state.idle and not self._copy.is_watched
-        tick_ms = limits.IDLE_TICK_MS if self._is_idle else limits.TICK_MS
-        self._timer = self._loop.call_later(tick_ms / 1000, self._tick)
+        self._schedule_tick(limits.IDLE_TICK_MS if self._is_idle else limits.TICK_MS)
+
+    def _schedule_tick(self, delay_ms: int) -> None:
+        self._timer_due_s = self._now_s() + delay_ms / 1000
+        self._timer = self._loop.call_later(delay_ms / 1000, self._tick)
 
     def _follow_detours(self, detours: Detours, now_s: float) -> None:
-        """Have the links to unresponsive nodes checked, and move each stream to the route that works."""
+        """Have the links to slow or unresponsive nodes checked, and move each stream to the route that works."""
         unresponsive = self.state.unresponsive_nodes(now_s)
-        for node_id in unresponsive:
+        for node_id in (*unresponsive, *self.state.slow_nodes.until):
             detours.suspect(node_id)
         for node_id, link in self._links.items():
             via = detours.via.get(node_id, "")
@@ -251,7 +260,7 @@ class Dispatcher:
         self._is_idle = False
         if self._timer is not None:
             self._timer.cancel()
-            self._timer = self._loop.call_later(limits.TICK_MS / 1000, self._tick)
+            self._schedule_tick(limits.TICK_MS)
 
     # --- for operations -----------------------------------------------------------------------------------------
 
@@ -282,12 +291,17 @@ class Dispatcher:
         self.state.node_up(node_id, self._now_s(), hybrid_time)
 
     def link_down(self, node_id: str) -> None:
+        self._latencies.forget(node_id)
         self.state.node_down(node_id, self._now_s())
 
     def frame_received(self, node_id: str, frame: data_pb2.NodeFrame) -> None:
         """Apply the catalog, leader hints and results in a node's frame. Hot path."""
         now_s = self._now_s()
-        self.state.node_responded(node_id, now_s, frame.hybrid_time)
+        if frame.HasField("pong"):
+            self._latencies.pong(node_id, frame.pong, now_s)
+        # A node that only responds to pings is still silent for the operations that wait for it.
+        if frame.results or not frame.HasField("pong"):
+            self.state.node_responded(node_id, now_s, frame.hybrid_time)
         # Apply the catalog and the hints first, so that rejected operations are rerouted with the latest information.
         if frame.HasField("catalog"):
             self.catalog_received(frame.catalog)

@@ -99,6 +99,7 @@ class NodeLink:
         self._call: _Call | None = None
         self._catalog_version = 0
         self._acknowledge = False
+        self._ping: pb.Ping | None = None
         self._wake = asyncio.Event()
         # Set while frames can be written directly, bypassing the writer task (wire.http2.direct).
         self._direct: Stream | None = None
@@ -113,6 +114,10 @@ class NodeLink:
         self._catalog_version = catalog_version
         self._acknowledge = True
         self._wake.set()
+
+    def ping(self, ping: pb.Ping) -> None:
+        self._ping = ping
+        self._wake_writer()
 
     @property
     def via(self) -> str:
@@ -223,7 +228,7 @@ class NodeLink:
         self._owner.frame_received(self.node_id, self._first_frame)
 
     def _down(self) -> None:
-        self._counts.connected = 0
+        self._counts.connected, self._ping = 0, None
         self.queue.lost()
         # Notify the owner first, so that operations are rerouted or failed even if logging raises.
         self._owner.link_down(self.node_id)
@@ -287,8 +292,11 @@ class NodeLink:
             self._counts.sent_batches.observe(taken)
             if self._is_encrypting():
                 frame.is_encrypting = True
-        elif not self._acknowledge:
+        elif not self._acknowledge and self._ping is None:
             return None
+        if self._ping is not None:
+            frame.ping.CopyFrom(self._ping)
+            self._ping = None
         if self._acknowledge:
             self._acknowledge = False
             frame.catalog_version = self._catalog_version

@@ -62,6 +62,7 @@ class RoutingState:
         # For each connected node, the operations handed to its stream, keyed by id and in the order they were sent.
         self._outstanding: dict[str, dict[int, Pending]] = {}
         self._silent = SilentNodes()
+        self.slow_nodes = self._silent.slow
         # The last hybrid time reported by each connected node. All its future timestamps are later.
         self.node_times: dict[str, int] = {}
         self._delayed: list[tuple[float, Pending]] = []
@@ -262,13 +263,13 @@ class RoutingState:
         self._park(route, pending)
 
     def _replica_for(self, route: Route, pending: Pending) -> str:
-        """Return the preferred connected replica not yet tried, or "" if none. Silent nodes come last."""
+        """Return the preferred connected replica not yet tried, or "" if none. Silent or slow nodes come last."""
         fallback = ""
         if self._prefers_leaders:
             pending.prefers_leader = True
         for node_id in route.reads_of(pending, avoids_leader=self._avoids_leaders):
             if node_id in self._outstanding and node_id not in pending.tried:
-                if node_id not in self._silent.avoided:
+                if node_id not in self._silent.avoided and node_id not in self.slow_nodes.until:
                     return node_id
                 fallback = fallback or node_id
         return fallback

@@ -50,6 +50,7 @@ from topology.status.problems import (
     space_problems,
 )
 from topology.status.recovery import recovery_problems
+from topology.status.slow_parts import slow_problems
 from wire import data_pb2 as pb
 from wire.catalog_pb2 import Catalog
 from wire.router_health import OWN_REASONS, RouterHealth
@@ -172,6 +173,7 @@ class ClusterSnapshots:
         )
         node_problems = [*storage_problems(statuses, utc_text), *space_problems(statuses), *node_key_problems(statuses)]
         node_problems += [*link_problems(statuses), *hung_disk_problems(statuses), *recovery_problems(statuses)]
+        node_problems += slow_problems(statuses)
         found = {"cluster": node_problems, **self._problems.read(now_s, problem_interval_s)}
         problems = {page: [_shortened(one) for one in some] for page, some in found.items()}
         seen = Observation(

@@ -12,6 +12,7 @@ CORE = "core"
 ALL = "all"
 # Not seeds, but the numbered runs of simulation.matrix.
 MATRIX = "matrix"
+PAIRS = "pairs"
 # The share of the time that each part of an `--all` batch gets. Some rare situations occur only in mixed runs.
 SHARES_OF_ALL = {CORE: 0.7, MIXED: 0.3}
 SHARES_OF_SOAK = {CORE: 0.5, MIXED: 0.5}

@@ -152,6 +152,11 @@ class Cluster:
         # No reference is needed: the daemons' tasks and the registered handlers keep the object alive.
         NodeServices(process, self.settings, self.founding, self.pipes, self.held_reports, lambda: self.is_growing)
 
+    @property
+    def slowed_until(self) -> float:
+        """When the last of the delayed messages and slow disk operations ends."""
+        return max(self.network.slowed_until, *(machine.stalled_until for machine in self.machines.values()))
+
     def newest_catalog(self) -> catalog_pb2.Catalog | None:
         return newest_catalog(self.machines.values())
 

@@ -457,11 +457,21 @@ class Machine:
             self.stalled_until = max(self.stalled_until, self.world.now)
             self.world.at(0.0, self.hung_reads.pop(0))
 
+    def slow_down_syncs(self, seconds: float, delay_s: float) -> None:
+        """Make every sync that starts within `seconds` take `delay_s`."""
+        self.slow_syncs_until, self.slow_sync_s = self.world.now + seconds, (delay_s, delay_s)
+
+    @property
+    def sync_delay_s(self) -> float:
+        return self.slow_sync_s[1] if self.world.now < self.slow_syncs_until else 0.0
+
     def sync_seconds(self, randomness: random.Random) -> float:
         """Sample the duration of a sync that starts now."""
-        if self.world.now < self.slow_syncs_until or randomness.random() < self.knobs.slow_sync_probability:
-            self.stalled_until = self.world.now + self.slow_sync_s[1]
-            return randomness.uniform(*self.slow_sync_s)
+        is_slow = self.world.now < self.slow_syncs_until
+        if is_slow or randomness.random() < self.knobs.slow_sync_probability:
+            seconds = randomness.uniform(*(self.slow_sync_s if is_slow else SLOW_SYNC_S))
+            self.stalled_until = self.world.now + seconds
+            return seconds
         return self.knobs.sync_s * randomness.uniform(0.3, 1.7)
 
 

@@ -23,12 +23,14 @@ from simulation.faults.node_changes import NodeChanges
 from simulation.faults.power_cuts import PowerCuts
 from simulation.faults.splitter import Splitter
 from simulation.faults.torn import TornTransactions
-from simulation.liveness.majority import choose_faulty_minority, keep_faulty
+from simulation.liveness.majority import choose_faulty_minority, draw_delay_s, keep_faulty
 
 AFTER_TRANSFER_S = (0.0, 0.02)
 # The jumps range from a time server's correction to an operator setting the wrong hour.
 CLOCK_JUMPS_MS = (2_000, 60_000, 4 * 3_600_000)
 ROLLING_INTERVAL_S = (0.3, 2.0)
+# Half of the slow faults last long enough to be detected.
+SLOW_FAULT_S = (0.2, 3.0)
 # 1 MiB is below every job's reserve, 20 MiB suffices only to copy a replica, and 300 MiB is too little to start a move.
 LOW_SPACE_BYTES = (1 << 20, 1 << 20, 20 << 20, 300 << 20)
 LASTING_FAULT_PROBABILITY = 0.3
@@ -314,11 +316,15 @@ class Faults:
         self._network.lossy(*self._pair(), self._seconds(0.5, 3.0), self._randomness.uniform(0.02, 0.3))
 
     def _slow_link(self) -> None:
-        seconds, extra_s = self._seconds(0.2, 2.0), self._seconds(0.01, 0.4)
-        self._network.slow(*self._pair(), seconds, extra_s)
+        """Delay one direction of one link, or all links into and out of a zone."""
+        seconds, delay_s, victim = self._seconds(*SLOW_FAULT_S), draw_delay_s(self._randomness), self._victim().node_id
+        links = [*self._cross_zone_pairs(victim), *self._cross_zone_router_pairs(victim)]
+        links += [(target, source) for source, target in links]
+        for link in self._randomness.choice(([self._pair()], [self._randomness.choice(links)], links)):
+            self._network.slow(*link, seconds, delay_s)
 
     def _slow_sync(self) -> None:
-        self._victim().slow_syncs_until = self._world.now + self._seconds(0.2, 2.0)
+        self._victim().slow_down_syncs(self._seconds(*SLOW_FAULT_S), draw_delay_s(self._randomness))
 
     def _fail_sync(self) -> None:
         victim = self._victim()

@@ -10,6 +10,7 @@ import random
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from functools import partial
+from itertools import permutations
 
 from replication.membership import Membership
 from simulation.cluster.assembly import Cluster
@@ -32,6 +33,8 @@ _PROBE_INTERVAL_S = 0.3
 # the preferred leader allows one more, unless it returns to an earlier placement.
 _NEW_TERMS_MAX = 3
 _POLL_S = 0.1
+_DELAY_S = (0.05, 5.0)
+_STAYS_SLOW_PROBABILITY = 0.4
 
 
 def check_service(cluster: Cluster, faulty: list[Machine], serve: Callable[[float], None], steady_s: float) -> None:
@@ -40,6 +43,8 @@ def check_service(cluster: Cluster, faulty: list[Machine], serve: Callable[[floa
     `serve` writes and strongly reads in every partition, and raises Violation unless that succeeds in the given time.
     """
     world, pace = cluster.world, cluster.knobs.pace
+    # Healing does not speed up the messages and syncs that are already in flight.
+    world.run_until(max(world.now, cluster.slowed_until))
     world.wait_until_resolved(partial(_missing_link, cluster, faulty), _RECONNECT_BOUND_S * pace, _POLL_S)
     serve(_FIRST_SERVED_BOUND_S * pace)
     terms: dict[int, set[int]] = defaultdict(set)
@@ -107,17 +112,32 @@ def _degraded_memberships(cluster: Cluster, disks: Disks) -> Iterator[tuple[Memb
                 yield Membership(membership.members, pair=next(pairs, ())), intact
 
 
+def draw_delay_s(rng: random.Random) -> float:
+    """Sample the delay of a slow link or disk. Short and long delays are equally likely on a logarithmic scale."""
+    return math.exp(rng.uniform(*map(math.log, _DELAY_S)))
+
+
 def keep_faulty(cluster: Cluster, machine: Machine, rng: random.Random) -> None:
     """Give a machine a fault that lasts until everything is healed."""
     process = machine.process
+    peers = [name for name in (*cluster.machines, *cluster.routers) if name != machine.node_id]
     if process is None:
         cluster.world.trace_event(f"{machine.node_id} stays down")
         machine.is_kept_down = True
     elif process.is_paused:
         cluster.world.trace_event(f"{machine.node_id} stays paused")
         process.pause(math.inf)
+    elif rng.random() < _STAYS_SLOW_PROBABILITY:
+        delay_s, is_disk = draw_delay_s(rng), rng.random() < 0.5
+        cluster.world.trace_event(
+            f"the {'disk' if is_disk else 'network'} of {machine.node_id} stays slow: {delay_s} s"
+        )
+        if is_disk:
+            machine.slow_down_syncs(math.inf, delay_s)
+        for link in () if is_disk else (link for peer in peers for link in permutations((machine.node_id, peer))):
+            cluster.network.slow(*link, math.inf, delay_s)
     else:
-        for peer in (one for one in (*cluster.machines, *cluster.routers) if one != machine.node_id):
+        for peer in peers:
             links = cluster.pipes if peer in cluster.routers else cluster.network
             outgoing, incoming = (machine.node_id, peer), (peer, machine.node_id)
             for pair in rng.choice(((outgoing,), (incoming,), (outgoing, incoming), ())):

@@ -12,6 +12,8 @@ from typing import NamedTuple
 RESTARTS_MAX = 5
 # One step is tolerated, because the first step of a rewrite is counted if it follows an earlier rewrite's cleanup.
 STEPS_WITHOUT_SPACE_MAX = 1
+# A slow part is healthy, but one step of a job, which may include an election, can wait for it this many times.
+DELAYS_PER_STEP = 8
 
 
 class Sample(NamedTuple):
@@ -32,6 +34,8 @@ class Sample(NamedTuple):
 class _Series:
     progressed_at: float
     measures: set[Hashable]
+    # The longest delay of a link or a disk since the last progress.
+    delay_s: float = 0.0
     attempts: set[Hashable] = field(default_factory=set)
 
 
@@ -46,7 +50,7 @@ class Stalls:
         """Whether every pending, healthy job has made progress after `since_s`."""
         return all(series.progressed_at > since_s for series in self._healthy.values())
 
-    def check(self, samples: Iterable[Sample], now: float) -> str:
+    def check(self, samples: Iterable[Sample], now: float, delay_s: float = 0.0) -> str:
         """Record the samples of all pending jobs. Return a description of the first problem, or an empty string."""
         healthy, self._healthy = self._healthy, {}
         without_space, self._without_space = self._without_space, {}
@@ -58,6 +62,7 @@ class Stalls:
                     return f"the {self._job} of {subject} continues although its disk is short of space"
             if sample.is_healthy:
                 series = self._healthy[subject] = healthy.get(subject) or _Series(now, {measure})
+                series.delay_s = max(series.delay_s, delay_s)
                 if problem := self._extend(series, sample, now):
                     return f"the {self._job} of {subject} {problem}, although everything that it needs is healthy"
         return ""
@@ -65,11 +70,11 @@ class Stalls:
     def _extend(self, series: _Series, sample: Sample, now: float) -> str:
         if sample.measure not in series.measures:
             series.measures.add(sample.measure)
-            series.progressed_at = now
+            series.progressed_at, series.delay_s = now, 0.0
         if sample.attempt is not None:
             series.attempts.add(sample.attempt)
         if len(series.attempts) - 1 > RESTARTS_MAX:
             return f"has restarted {len(series.attempts) - 1} times"
-        if now - series.progressed_at > self._bound_s:
+        if now - series.progressed_at > self._bound_s + DELAYS_PER_STEP * series.delay_s:
             return f"has made no progress for {now - series.progressed_at:.0f} s (at {str(sample.measure)[:300]})"
         return ""

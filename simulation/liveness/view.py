@@ -11,16 +11,18 @@ import orjson
 
 from dynamo.records import record_json
 from node.base.disk_watch import SLOW_FOR_S
+from node.hosting.syncs import SYNC_STUCK_S
 from node.machine.state import PartitionState
 from replication.raft.replica import RaftReplica
 from services.jobs.table import Job, _job
 from simulation.cluster.process import Machine, Process
+from simulation.network.peers import HELLO_TIMEOUT_S
 from simulation.safety.quorums import has_majorities
 from simulation.safety.transactions import leaders_of
 from topology.catalog.encryption import is_encrypting
 from topology.catalog.tables import JOBS_TABLE, SYSTEM_REGION
 from topology.placement.assignment import CATALOG_PARTITION
-from topology.status.waiting import NO_REPLACEMENT, SLOW_DISK, WaitingJob, waiting_jobs
+from topology.status.waiting import NO_REPLACEMENT, SLOW, SLOW_DISK, WaitingJob, waiting_jobs
 from wire import catalog_pb2 as pb
 
 if TYPE_CHECKING:
@@ -83,8 +85,10 @@ class ClusterSnapshot:
         return [wait for wait in waits if self._is_justified(wait)]
 
     def _is_justified(self, wait: WaitingJob) -> bool:
-        # A disk counts as slow for a while after its fault has ended, which delays only the return of leaderships.
+        # A part counts as slow for a while after its fault has ended, which delays only the return of leaderships.
         if wait.reason == SLOW_DISK and self.now < self.cluster.machines[wait.node].stalled_until + SLOW_FOR_S:
+            return True
+        if wait.reason == SLOW and self.now < self.cluster.slowed_until + SLOW_FOR_S:
             return True
         return wait.reason.startswith(NO_REPLACEMENT) or self._has_failed(wait.node)
 
@@ -94,9 +98,11 @@ class ClusterSnapshot:
         return waiting_jobs(self.catalog, statuses, encrypting)
 
     def _has_failed(self, node_id: str) -> bool:
-        is_cut = self.cluster.network.is_cut
-        has_cut_link = any(is_cut(node_id, peer) or is_cut(peer, node_id) for peer in self.running)
-        return has_cut_link or node_id not in self._stable_nodes or not self.have_space([node_id])
+        network = self.cluster.network
+        has_cut_link = any(not self._is_linked(node_id, peer) for peer in self.running)
+        # No stream can be opened over such a link, so the status reports it as cut.
+        is_too_slow = 2 * network.longest_delay_s(node_id) > HELLO_TIMEOUT_S
+        return has_cut_link or is_too_slow or node_id not in self._stable_nodes or not self.have_space([node_id])
 
     @cached_property
     def waits_for_archive(self) -> bool:
@@ -111,6 +117,12 @@ class ClusterSnapshot:
         return has_problem and not self.have_space(self.running)
 
     # ------------------------------------------------------------------ health
+    @property
+    def longest_delay_s(self) -> float:
+        """The delay of the slowest link or working disk."""
+        syncs_s = (machine.sync_delay_s for machine in self.cluster.machines.values())
+        return max(self.cluster.network.longest_delay_s(), *(one for one in syncs_s if one <= SYNC_STUCK_S), 0.0)
+
     def is_healthy(self, groups: Iterable[int] = (), nodes: Iterable[str] = ()) -> bool:
         """Whether `groups` and the catalog can commit, and their leaders and `nodes` are up and reach each other."""
         groups = (CATALOG_PARTITION, *groups)
@@ -166,8 +178,7 @@ class ClusterSnapshot:
         return self._is_linked(one, other) or any(detours)
 
     def _is_linked(self, one: str, other: str) -> bool:
-        pipes, network = self.cluster.pipes, self.cluster.network
-        return not any(pipes.is_cut(*pair) or network.is_disturbed(*pair) for pair in ((one, other), (other, one)))
+        return not (self.cluster.pipes.is_cut(one, other) or self.cluster.pipes.is_cut(other, one))
 
     @cached_property
     def _stable_nodes(self) -> set[str]:
@@ -176,7 +187,7 @@ class ClusterSnapshot:
         return {name for name, process in ran.items() if self._has_working_disk(process.machine)}
 
     def _has_working_disk(self, machine: Machine) -> bool:
-        return not (machine.store.is_full or self._has_hung_reads(machine)) and machine.slow_syncs_until < self._since_s
+        return not (machine.store.is_full or self._has_hung_reads(machine) or machine.sync_delay_s > SYNC_STUCK_S)
 
     def _has_hung_reads(self, machine: Machine) -> bool:
         """Whether hung reads excuse a machine's jobs. They do not while it leads a group, which it must give up.

@@ -1,32 +1,30 @@
-"""One run of the matrix: one fault hits one victim at one point of one activity, and is never healed.
+"""One run of the matrix: one or two faults hit one activity, and are never healed.
 
-Invariants: the activity ends, every request to a healthy router succeeds, no partition is without writes or strong
-reads for more than GAP_S_MAX, and no group starts more than TERMS_MAX terms. The checks of ordinary runs apply too.
+Invariants: the activity ends, or the status says what it waits for. Requests, interruptions and new terms stay within
+the limits of the case (simulation.matrix.cases). The checks of ordinary runs apply too.
 """
 
 from __future__ import annotations
 
-import random
-from collections.abc import Hashable
+from collections.abc import Hashable, Sequence
 from contextlib import closing
 from dataclasses import replace
 from functools import cache
-from itertools import count
-from typing import NamedTuple
 
-from dynamo.keys import KeyAttribute, KeySchema
+from simulation.base.knobs import ZONES
 from simulation.base.log_events import captured_logs
 from simulation.base.scaled_limits import seed_limits
 from simulation.base.trace import Trace
 from simulation.base.world import Violation, World
 from simulation.batch.outcome import SeedOutcome
 from simulation.liveness.view import ClusterSnapshot
-from simulation.matrix.activities import ACTIVITIES, BOUND_S, Activity
-from simulation.matrix.faults import FAULTS, Victim
-from simulation.workloads.probe import Probe
+from simulation.matrix.activities import ACTIVITIES, Activity
+from simulation.matrix.cases import GAP_S_MAX, Case, cases, pair_cases
+from simulation.matrix.faults import Fault
+from simulation.matrix.probes import PROBE_INTERVAL_S, Probes
+from topology.status.problems import link_problems
+from topology.status.slow_parts import slow_problems
 
-GAP_S_MAX = 2.0
-TERMS_MAX = 3
 # The situations that a run can report instead of a plain pass.
 WAITS = "waits"
 CANCELLED = "cancelled"
@@ -34,71 +32,8 @@ CANCELLED = "cancelled"
 _LOAD_S = 2.5
 # Long enough for broken streams to be noticed, and for a failed leadership transfer to be retried.
 _OBSERVED_S = 10.0
-_PROBE_INTERVAL_S = 0.2
-
-
-class Case(NamedTuple):
-    activity: str
-    fault: str
-    victim: Victim
-    seed: int
-    # When the fault begins, as a percentage of the activity's steps.
-    start: int
-
-
-def cases(seed: int) -> list[Case]:
-    """Return every victim of every cell. The victims of a cell get evenly spaced starts, which the seed shifts."""
-    found = []
-    for name, activity in ACTIVITIES.items():
-        nodes = [node_id for node_id in activity.knobs.nodes if node_id not in activity.lost]
-        for fault_name, fault in FAULTS.items():
-            # No cluster survives a second failure within one group.
-            needed = set(activity.last_majority)
-            victims = [one for one in fault.victims(nodes) if len(needed.intersection(one)) <= fault.is_link]
-            shift = random.Random(f"{seed}/{name}/{fault_name}").random()
-            for number, victim in enumerate(victims):
-                # An AZ with two nodes is most dangerous while a replica moves between them, so it gets more starts.
-                runs = 6 if len(set(nodes).intersection(victim)) > 1 and fault.is_zone else 1
-                starts = (shift + number / len(victims) + run / runs for run in range(runs))
-                found += [Case(name, fault_name, victim, seed, int(100 * start) % 100) for start in starts]
-    return found
-
-
-class _Probes(Probe):
-    """Writes and reads each partition through each router in turn, without waiting for earlier responses."""
-
-    def __init__(self, activity: Activity) -> None:
-        super().__init__(activity.home.context, _PROBE_INTERVAL_S)
-        self.longest_gap_s = 0.0
-        self._succeeded_at: dict[tuple[str, str], float] = {}
-        # One key in each partition, including the child of a split. Each is in another quarter of the hash range.
-        schema = KeySchema(KeyAttribute("k", "S"), None)
-        self._keys = [
-            next(f"p{n}" for n in count() if schema.item_key_of_key({"k": {"S": f"p{n}"}})[0] >> 6 == quarter)
-            for quarter in ((0, 1, 2) if activity.knobs.splits else (0, 2))
-        ]
-
-    def send_all(self, number: int = 0) -> None:
-        now = self.clients.now
-        for key in self._keys:
-            for action in ("PutItem", "GetItem"):
-                gap_s = now - self._succeeded_at.setdefault((action, key), now)
-                if gap_s > GAP_S_MAX:
-                    self.longest_gap_s = gap_s
-                    raise self.violation(f"no {action} of {key} has succeeded for {gap_s:.1f} s")
-                self.clients.loop.create_task(self._send_one(number, action, key))
-        if self.clients.last_failure:
-            raise self.context.world.violation(f"a request to a healthy router failed: {self.clients.last_failure}")
-        self.clients.later(_PROBE_INTERVAL_S, lambda: self.send_all(number + 1))
-
-    async def _send_one(self, number: int, action: str, key: str) -> None:
-        item = {"k": {"S": key}}
-        request = {"Item": item} if action == "PutItem" else {"Key": item, "ConsistentRead": True}
-        if (await self.clients.send(f"r{number % 2 + 1}", action, {"TableName": self.name, **request})).is_ok:
-            self.longest_gap_s = max(self.longest_gap_s, self.clients.now - self._succeeded_at[action, key])
-            self._succeeded_at[action, key] = self.clients.now
-            if self.longest_gap_s > GAP_S_MAX:
-                raise self.violation(f"no {action} of {key} succeeded for {self.longest_gap_s:.1f} s")
+# Requests are compared with their usual latency for this long.
+_COMPARED_S = 4.0
 
 
 class _Run:
@@ -106,7 +41,7 @@ class _Run:
         self.world = World(seed, trace)
         self.activity = ACTIVITIES[activity](self.world)
         self.cluster = self.activity.cluster
-        self.probes = _Probes(self.activity)
+        self.probes = Probes(self.activity)
         self.situations: list[str] = []
         self._terms_before: dict[int, int] = {}
 
@@ -146,42 +81,74 @@ class _Run:
 
         world.run_until(world.now + _LOAD_S, note_step)
         self._stop_writers()
+        self.probes.stop()
         while self._pending(()):
-            world.run_until(world.now + _PROBE_INTERVAL_S, note_step)
+            world.run_until(world.now + PROBE_INTERVAL_S, note_step)
         return list(times.values())
 
-    def execute(self, case: Case, start_s: float) -> None:
-        """Inject the fault at `start_s`, and check the rest of the run. Raises Violation."""
-        world, cluster, fault = self.world, self.cluster, FAULTS[case.fault]
+    def execute(self, case: Case, start_s: float, usual_s: dict[str, float]) -> None:
+        """Inject the first fault at `start_s`, and check the rest of the run. Raises Violation."""
+        world, probes = self.world, self.probes
         world.run_until(start_s)
-        world.trace_event(f"fault injected: {case.fault} {case.victim}")
         self._terms_before = self._terms()
-        for name in case.victim:
-            if name in cluster.machines and not set(case.victim) & set(cluster.routers if fault.is_link else ()):
-                cluster.machines[name].is_faulty = True
-            elif name in cluster.routers and not fault.is_link:
-                cluster.routers[name].is_faulty = True
-        cluster.progress.note_fault()
-        fault.inject(cluster, case.victim)
+        probes.gap_s_max = case.gap_s_max
+        for number, fault in enumerate(case.faults):
+            world.run_until(start_s := start_s + number * case.apart_s)
+            fault.inject(self.cluster)
+            probes.may_fail = len(case.faults) > 1
         world.run_until(start_s + _LOAD_S)
         self._stop_writers()
         world.run_until(start_s + _OBSERVED_S)
-        world.wait_until_resolved(lambda: self._pending(case.victim, is_zone=fault.is_zone), BOUND_S, 0.5)
+        if case.is_slow or probes.may_fail:
+            self._check_settled(case, usual_s)
+        probes.stop()
+        world.wait_until_resolved(lambda: self._pending(case.faults), case.bound_s, 0.5)
         workloads = self.activity.workloads
         # A job that waits must not hold up other changes to the catalog.
-        workloads.complete({self.probes: self.probes.make_table("last", ("k",))}, BOUND_S, "create a table")
-        workloads.complete({one: one.finish() for one in workloads}, BOUND_S, "read the final state")
+        workloads.complete({self.probes: self.probes.make_table("last", ("k",))}, case.bound_s, "create a table")
+        workloads.complete({one: one.finish() for one in workloads}, case.bound_s, "read the final state")
         if WAITS not in self.situations:
             workloads.check()
-        if self.new_terms() > TERMS_MAX:
+        if self.new_terms() > case.terms_max:
             raise world.violation(f"the terms went from {self._terms_before} to {self._terms()}")
 
-    def _pending(self, victim: Victim, *, is_zone: bool = False) -> str:
+    def _check_settled(self, case: Case, usual_s: dict[str, float]) -> None:
+        """Check that requests succeed. With one slow part, they must be fast again, and the status must name it."""
+        world, probes = self.world, self.probes
+        world.run_until(world.now + case.gap_s_max - GAP_S_MAX if probes.may_fail else world.now)
+        probes.measure_from_now(has_time_for_rounds=case.has_time_for_rounds)
+        world.run_until(world.now + _COMPARED_S)
+        probes.stop()
+        if len(case.faults) == 1:
+            probes.check_latencies(usual_s)
+            # What a router has measured takes one more delay to reach a slow node.
+            world.run_until(world.now + case.faults[0].delay_ms / 1000)
+            self._check_status(case.faults[0])
+
+    def _check_status(self, fault: Fault) -> None:
+        running = (machine.process for machine in self.cluster.machines.values())
+        statuses = [process.status() for process in running if process is not None and process.status is not None]
+        found = [problem.subject for problem in (*slow_problems(statuses), *link_problems(statuses))]
+        first, last = fault.victim[0], fault.victim[-1]
+        link = f"the link between {min(first, last)} and {max(first, last)} is"
+        place = f"AZ {ZONES[first]}" if len(fault.victim) > 1 else f"node {first}"
+        part = link if fault.kind.is_link else f"the {'disk' if fault.name == 'disk-slow' else 'network'} of {place} is"
+        if not found or not all(subject.startswith(part) for subject in found):
+            raise self.world.violation(f"the status should say that {part} slow, but says {found}")
+
+    def _pending(self, faults: Sequence[Fault]) -> str:
+        is_zone = any(fault.kind.is_zone and not fault.delay_ms for fault in faults)
+        victims = {name for fault in faults for name in fault.victim}
         if (reason := next(self.activity.pending(), "")) or self.activity.has_job_ended():
             return reason
-        if is_zone and any(partition.target_replicas for partition in self.activity.catalog.partitions):
+        if (
+            is_zone
+            and len(faults) == 1
+            and any(partition.target_replicas for partition in self.activity.catalog.partitions)
+        ):
             return "a move has been neither finished nor cancelled"
-        needed = set(victim).intersection(self.activity.needs)
+        # Two faults can make a job need any node.
+        needed = victims.intersection(self.activity.needs if len(faults) == 1 else victims)
         if needed and is_zone and self.activity.may_be_cancelled:
             self.situations.append(CANCELLED)
             return ""
@@ -201,21 +168,22 @@ class _Run:
 
 
 @cache
-def _steps(activity: str, seed: int) -> list[float]:
+def _without_faults(activity: str, seed: int) -> tuple[list[float], dict[str, float]]:
+    """Return the times of the activity's steps, and the usual latency of each kind of probe."""
     with closing(_Run(activity, seed)) as run:
         run.begin()
-        return run.steps()
+        return run.steps(), run.probes.usual_s()
 
 
 def run_case(case: Case, trace: Trace | None = None) -> SeedOutcome:
     """Run one case. Until the fault begins, it repeats the run without a fault that found the activity's steps."""
     violation = ""
     with seed_limits(ACTIVITIES[case.activity].knobs), captured_logs():
-        steps = _steps(case.activity, case.seed)
+        steps, usual_s = _without_faults(case.activity, case.seed)
         with closing(_Run(case.activity, case.seed, trace)) as run:
             try:
                 run.begin()
-                run.execute(case, steps[case.start * len(steps) // 100])
+                run.execute(case, steps[case.start * len(steps) // 100], usual_s)
             except Violation as error:
                 violation = str(error)
             counts = {"gap_ms": round(1000 * run.probes.longest_gap_s), "terms": run.new_terms()}
@@ -224,7 +192,8 @@ def run_case(case: Case, trace: Trace | None = None) -> SeedOutcome:
     )
 
 
-def run_number(number: int) -> SeedOutcome:
+def run_number(number: int, *, is_pair: bool = False) -> SeedOutcome:
     """Run a case for the pool, which identifies it by one number: the cases of all seeds are counted in turn."""
-    seed, index = divmod(number, len(cases(0)))
-    return replace(run_case(cases(seed)[index]), seed=number)
+    of_seed = pair_cases if is_pair else cases
+    seed, index = divmod(number, len(of_seed(0)))
+    return replace(run_case(of_seed(seed)[index]), seed=number)

@@ -7,6 +7,7 @@ the same bytes as in the real transport.
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING
@@ -89,6 +90,8 @@ class Network:
         self.on_healed: Callable[[tuple[str, str]], None] = lambda _pair: None
         self._slow: dict[tuple[str, str], tuple[float, float]] = {}
         self._lossy: dict[tuple[str, str], tuple[float, float]] = {}
+        # When the last message that a slow or lossy link has delayed arrives.
+        self.slowed_until = -math.inf
 
     # ------------------------------------------------------------------ processes
     def process_started(self, process: Process) -> None:
@@ -120,10 +123,17 @@ class Network:
     def is_cut(self, source: str, target: str) -> bool:
         return (source, target) in self._cuts
 
-    def is_disturbed(self, source: str, target: str) -> bool:
-        """Whether the link from `source` to `target` is cut, slow or lossy."""
-        ends = (faults.get((source, target), (0.0, 0.0))[0] for faults in (self._slow, self._lossy))
-        return self.is_cut(source, target) or self._world.now < max(ends)
+    def delay_s(self, source: str, target: str) -> float:
+        """Return the extra delay of a slow link. It applies to the streams of routers and to calls too."""
+        slow_until, extra_s = self._slow.get((source, target), (0.0, 0.0))
+        if self._world.now >= slow_until:
+            return 0.0
+        self.slowed_until = max(self.slowed_until, self._world.now + extra_s)
+        return extra_s
+
+    def longest_delay_s(self, name: str | None = None) -> float:
+        """Return the longest extra delay on the links of one process, or on any link."""
+        return max((self.delay_s(*link) for link in self._slow if name in (None, *link)), default=0.0)
 
     def is_connected(self, source: str, target: str) -> bool:
         stream = self._streams.get((source, target))
@@ -142,12 +152,11 @@ class Network:
         latency = self._randomness.uniform(0.2, 1.8) * self._latency_s
         if self._randomness.random() < _LONG_LATENCY_PROBABILITY:
             latency += self._randomness.uniform(0.0, _LONG_LATENCY_S)
-        slow_until, extra = self._slow.get((source, target), (0.0, 0.0))
-        if self._world.now < slow_until:
-            latency += extra
+        latency += self.delay_s(source, target)
         lossy_until, probability = self._lossy.get((source, target), (0.0, 0.0))
         if self._world.now < lossy_until and self._randomness.random() < probability:
             latency += self._randomness.uniform(*_RETRANSMISSION_S)
+            self.slowed_until = max(self.slowed_until, self._world.now + latency)
         return latency
 
     def _dial(self, process: Process, peer: str) -> None:

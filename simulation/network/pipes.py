@@ -233,7 +233,6 @@ class Pipes:
         self._servers: dict[str, Server] = {}
         self._connections: dict[_Connection, None] = {}
         self._cuts = Cuts(world, self._release)
-        self._slow: dict[tuple[str, str], tuple[float, float]] = {}
         network.on_healed = self._release
 
     # ------------------------------------------------------------------ processes
@@ -265,8 +264,7 @@ class Pipes:
         latency = self._randomness.uniform(0.2, 1.8) * self._latency_s
         if self._randomness.random() < _LONG_LATENCY_PROBABILITY:
             latency += self._randomness.uniform(0.0, _LONG_LATENCY_S)
-        slow_until, extra = self._slow.get((source, target), (0.0, 0.0))
-        return latency + extra if self._world.now < slow_until else latency
+        return latency + self._network.delay_s(source, target)
 
     def connect(self, client: Incarnation, address: str, path: str) -> _Connection | None:
         """Open a stream, or return None if no server is listening at the address."""
@@ -405,10 +403,5 @@ class Pipes:
         names = {one, other}
         return [found for found in self._connections if {found.client.name, found.server.name} == names]
 
-    def slow(self, source: str, target: str, seconds: float, extra_s: float) -> None:
-        """Delay every message in one direction by `extra_s`, for `seconds`."""
-        self._slow[source, target] = (self._world.now + seconds, extra_s)
-
     def heal_all(self) -> None:
-        self._slow.clear()
         self._cuts.heal_all()

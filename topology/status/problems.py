@@ -151,10 +151,10 @@ def space_problems(nodes: Iterable[data_pb2.NodeStatus]) -> Iterator[Problem]:
 
 
 def link_problems(nodes: Iterable[data_pb2.NodeStatus]) -> Iterator[Problem]:
-    """Yield each cut link whose traffic takes a detour, once even if both of its ends report it."""
+    """Yield each cut or slow link whose traffic takes a detour, once even if both of its ends report it."""
     links = {tuple(sorted((node.node_id, other))): via for node in nodes for other, via in node.detours.items()}
     for (one, other), via in sorted(links.items()):
-        yield Problem("detour", f"the link between {one} and {other} is down", f"requests pass through {via}")
+        yield Problem("detour", f"the link between {one} and {other} is down or slow", f"requests pass through {via}")
 
 
 def hung_disk_problems(nodes: Iterable[data_pb2.NodeStatus]) -> Iterator[Problem]:

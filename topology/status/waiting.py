@@ -22,6 +22,7 @@ BUILDING_AN_INDEX: Final = "building an index"
 COPYING_A_REPLICA: Final = "copying a replica"
 SHORT_OF_SPACE: Final = "is short of disk space"
 SLOW_DISK: Final = "has a slow disk"
+SLOW: Final = "is slow"
 NO_REPLACEMENT: Final = "has no replacement in"
 
 
@@ -98,6 +99,9 @@ class _Cluster:
             return f"is cut off from {leader}"
         return SHORT_OF_SPACE if COPYING_A_REPLICA in status.waiting_for_space else None
 
+    def _is_slow(self, node_id: str, leader: str) -> bool:
+        return node_id in self._statuses[leader].slow_nodes or node_id in self._statuses[node_id].slow_nodes
+
     def partition_waits(self, partition: pb.Partition) -> Iterator[tuple[str, str, str]]:
         """Yield (job, node, reason). A partition without a leader waits for a majority, which is reported elsewhere."""
         replicas = self._replicas.get(partition.id, {})
@@ -118,6 +122,8 @@ class _Cluster:
             needed["hand-over"] = [preferred, *needed["rebuild"]]
             if not self._failure(preferred, leader) and self._statuses[preferred].has_slow_disk:
                 yield "hand-over", preferred, SLOW_DISK
+            elif not self._failure(preferred, leader) and self._is_slow(preferred, leader):
+                yield "hand-over", preferred, SLOW
         for job, node_ids in needed.items():
             for node_id in node_ids:
                 is_stalled = partition.is_move_stalled and job == "move" and node_id in arriving

@@ -1,0 +1,166 @@
+"""Measures a node's links and disk, and passes its leaderships to a voter that is clearly faster (docs/decisions/0047).
+
+Invariants: the target of a hand-over has a majority that is faster than this node's, so the slow part is not needed for
+its election. Pings do not end quiescence.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable
+from typing import Final
+
+from node.base.interfaces import Links
+from node.hosting.replica_registry import NodeParts, Replicas
+from node.hosting.turn_scheduler import Turns
+from node.sessions.router import RouterSession
+from replication.batching.heartbeats import ALL_GROUPS
+from replication.latencies import high, latest, low, span_of
+from replication.membership import Membership
+from replication.messages import Kind, Message
+from replication.raft.replica import RaftReplica
+from runtime.latency import SLOW_ANYWHERE_S, Latency, LoopLag, slow_above_s
+from runtime.logs import get_logger
+from wire.data_pb2 import LatencyReport, NodeStatus
+from wire.levels import LATENCIES_LEVEL
+
+log = get_logger()
+
+_HEARTBEATS_PER_PING: Final = 3
+# A peer's report is dropped after this many intervals without a new one.
+_REPORT_INTERVALS: Final = 3
+
+
+class LatencyWatch:
+    def __init__(self, parts: NodeParts, replicas: Replicas, turns: Turns, links: Links) -> None:
+        self.latencies = parts.latencies
+        self.lag = LoopLag()
+        self._node_id = parts.settings.node_id
+        self._interval_s = _HEARTBEATS_PER_PING * parts.settings.replication.heartbeat_s
+        self._monotonic = parts.clock.monotonic
+        self._reads = parts.disk_reads.watch
+        self._replicas = replicas
+        self._turns = turns
+        self._links = links
+        self._reported_at: dict[str, float] = {}
+        self._timer_due_at = math.inf
+        self._next_ping_at = 0.0
+
+    @property
+    def is_on(self) -> bool:
+        return self._turns.manager.level >= LATENCIES_LEVEL
+
+    @property
+    def is_slow(self) -> bool:
+        """Whether another voter of one of this node's groups would be a clearly faster leader."""
+        return self._node_id in self.latencies.slow.until
+
+    def describe(self, status: NodeStatus, sessions: Iterable[RouterSession]) -> None:
+        if (report := self.latencies.reports.get(self._node_id)) is not None:
+            status.latencies.CopyFrom(report)
+            status.slow_nodes.extend(sorted(self.latencies.slow.until))
+            for session in sessions:
+                if session.round_trip is not None and not (session.is_outdated or session.via):
+                    status.latencies.round_trips[session.router_id].CopyFrom(session.round_trip)
+
+    # ------------------------------------------------------------------ measuring
+    def arrived(self, sender: str, message: Message) -> None:
+        """Handle a PING or a PONG."""
+        if message.kind is Kind.PING:
+            self._links.send(sender, ALL_GROUPS, Message(Kind.PONG, 0, sent_at=message.sent_at))
+            self.latencies.reports[sender] = LatencyReport.FromString(message.chunk)
+            self._reported_at[sender] = self._monotonic()
+        elif sender in self._turns.manager.connected_peers:
+            self.latencies.links.setdefault(sender, Latency()).completed(self._monotonic() - message.sent_at)
+
+    def forget(self, peer: str) -> None:
+        self.latencies.links.pop(peer, None)
+
+    def timer_scheduled(self, seconds: float) -> None:
+        self._timer_due_at = self._monotonic() + seconds
+
+    def timer(self, now: float) -> None:
+        self.lag.fired(now - self._timer_due_at)
+        if now < self._next_ping_at or not self.is_on:
+            return
+        self._next_ping_at = now + self._interval_s
+        report = self._sample(now)
+        ping = Message(Kind.PING, 0, sent_at=now, chunk=report.SerializeToString())
+        for peer in self._turns.manager.connected_peers:
+            self._links.send(peer, ALL_GROUPS, ping)
+        self.lag.next_interval()
+        self._compare(now)
+        self.hand_over(now)
+        # An idle disk would keep its last sample forever. The healthy disks are probed too, for a fair comparison.
+        syncs_s = [span.latest_s for span in report.syncs.values()]
+        if max(syncs_s) > min(slow_above_s(min(syncs_s)), SLOW_ANYWHERE_S) and self._turns.syncs.try_probe(now):
+            self._turns.kick()
+
+    def _sample(self, now: float) -> LatencyReport:
+        reports, lag_s, disk = self.latencies.reports, self.lag.seconds, self._turns.syncs.latency
+        report = reports[self._node_id] = LatencyReport(lag_s=lag_s, has_slow_reads=self._reads.is_slow(now))
+        disk.sample(now, lag_s)
+        report.syncs[self._node_id].CopyFrom(span_of(disk))
+        for peer, reported_at in list(self._reported_at.items()):
+            if now - reported_at > _REPORT_INTERVALS * self._interval_s:
+                del reports[peer], self._reported_at[peer]
+            else:
+                report.syncs[peer].CopyFrom(reports[peer].syncs[peer])
+        for peer, link in self.latencies.links.items():
+            link.sample(now, lag_s + (reports[peer].lag_s if peer in reports else 0.0))
+            link.started(now)
+            report.round_trips[peer].CopyFrom(span_of(link))
+        return report
+
+    # ------------------------------------------------------------------ deciding
+    def _compare(self, now: float) -> None:
+        """Decide whether this node is a slow leader, and which of its peers are slow followers."""
+        latencies, own, slow = self.latencies, self._node_id, self.latencies.slow
+        slow.expire(now)
+        groups = {group.membership.at(0): group for group in self._replicas.groups.values() if group.members.is_voter}
+        for group in groups.values():
+            quorums = group.members.quorums
+            if latencies.quorum_s(own, quorums, low) == math.inf:
+                continue
+            limit_s = slow_above_s(min(self._other_leaders(group.membership).values(), default=math.inf))
+            slow.compare(
+                own, latencies.commit_s(own, quorums, low), latencies.commit_s(own, quorums, latest), limit_s, now
+            )
+            # A transfer to a very slow follower would pause writes for long, even if no other follower is faster.
+            limit_s = min(slow_above_s(latencies.quorum_s(own, quorums, high)), self._interval_s)
+            for peer in (voter for voter in group.members.other_voters if voter in latencies.links):
+                slow.compare(
+                    peer, latencies.follow_s(own, peer, low), latencies.follow_s(own, peer, latest), limit_s, now
+                )
+
+    def _other_leaders(self, membership: Membership) -> dict[str, float]:
+        """Return the longest recent commit time that each of the other voters would have had as the leader."""
+        others = (voter for voter in membership.voters if voter != self._node_id)
+        return {voter: self.latencies.commit_s(voter, membership.quorums_with(voter), high) for voter in others}
+
+    def hand_over(self, now: float, overdue_sync_s: float = 0.0) -> None:
+        """Transfer each leadership for which there is a clearly faster voter. An overdue sync needs no more samples."""
+        if not (self.is_slow or overdue_sync_s):
+            return
+        for group_id, replica in self._replicas.items():
+            target = self._faster_voter(replica.group, overdue_sync_s) if replica.group.is_leader else None
+            if target is not None and replica.transfer.try_hand_over_to(now, target):
+                log.info("leadership_hand_over", partition=group_id, target=target, reason="slow")
+                self._turns.wake(group_id)
+
+    def _faster_voter(self, group: RaftReplica, overdue_sync_s: float) -> str | None:
+        own_s = self.latencies.commit_s(self._node_id, group.members.quorums, low)
+        own_s = max(0.0 if own_s == math.inf else own_s, overdue_sync_s)
+        seconds, reports = self._other_leaders(group.membership), self.latencies.reports
+        faster = [
+            voter
+            for voter in group.members.transfer_candidates
+            if own_s > slow_above_s(seconds[voter]) and group.is_nearly_caught_up(voter)
+        ]
+        # A node whose reads stall would soon pass the leadership back.
+        faster = [voter for voter in faster if not reports[voter].has_slow_reads] or (faster if overdue_sync_s else [])
+        if not faster:
+            return None
+        limit_s = slow_above_s(min([seconds[voter] for voter in faster]))
+        fastest = [voter for voter in faster if seconds[voter] <= limit_s]
+        return fastest[group.group_id % len(fastest)]

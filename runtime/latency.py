@@ -1,0 +1,86 @@
+"""Measures how long a link or a disk takes, and decides whether it is slow (docs/decisions/0047). Pure.
+
+Invariants: a part becomes slow only if every recent sample of it is clearly worse than every recent sample of an
+alternative. Time that a process spends on other work does not count, because its load would move with its leaderships.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Final
+
+# The time between two samples with the default settings.
+INTERVAL_S: Final = 0.3
+SAMPLES: Final = 5
+# Smaller differences are noise.
+MARGIN_S: Final = 0.02
+# A sync or a round trip that always takes longer is slow even if there is no faster one to compare with.
+SLOW_ANYWHERE_S: Final = 0.25
+# A slow part is trusted again after this long without a slow sample.
+HOLD_S: Final = 5.0
+
+
+def slow_above_s(alternative_s: float) -> float:
+    """Return the duration above which an operation is clearly slower than one that takes `alternative_s`."""
+    return max(2 * alternative_s, alternative_s + MARGIN_S)
+
+
+class Latency:
+    """The recent durations of one kind of operation."""
+
+    def __init__(self) -> None:
+        self._samples = deque([0.0] * SAMPLES, maxlen=SAMPLES)
+        # The shortest, the longest and the latest sample.
+        self.low_s = self.high_s = self.latest_s = 0.0
+        self.completed_s = 0.0
+        self._is_sampled = True
+        self._waiting_since: float | None = None
+
+    def started(self, now: float) -> None:
+        if self._waiting_since is None:
+            self._waiting_since = now
+
+    def completed(self, seconds: float) -> None:
+        self.completed_s, self._waiting_since, self._is_sampled = seconds, None, False
+
+    def sample(self, now: float, lag_s: float) -> None:
+        """Add a sample if an operation has completed or is running. `lag_s` is the lag of the event loops involved."""
+        if self._is_sampled and self._waiting_since is None:
+            return
+        waited_s = 0.0 if self._waiting_since is None else now - self._waiting_since
+        # A message waits for an event loop twice, to be read and to be sent.
+        self.latest_s, self._is_sampled = max(0.0, max(self.completed_s, waited_s) - 2 * lag_s), True
+        self._samples.append(self.latest_s)
+        # A part that completes nothing is down rather than slow, so waiting alone does not raise `low_s`.
+        self.low_s, self.high_s = min(*self._samples, self.completed_s), max(self._samples)
+
+
+class LoopLag:
+    """How late the timer of an event loop has recently fired."""
+
+    def __init__(self) -> None:
+        # The longest delay in this interval and in the previous one.
+        self.seconds = self._current_s = 0.0
+
+    def fired(self, late_s: float) -> None:
+        self._current_s = max(self._current_s, late_s)
+        self.seconds = max(self.seconds, late_s)
+
+    def next_interval(self) -> None:
+        self.seconds, self._current_s = self._current_s, 0.0
+
+
+class SlowParts:
+    """The parts that count as slow, with hysteresis."""
+
+    def __init__(self) -> None:
+        # By name, when each stops counting as slow.
+        self.until: dict[str, float] = {}
+
+    def compare(self, name: str, low_s: float, latest_s: float, limit_s: float, now: float) -> None:
+        """A part becomes slow when all its samples exceed `limit_s`, and stays slow while any new sample does."""
+        if (latest_s if name in self.until else low_s) > limit_s:
+            self.until[name] = now + HOLD_S
+
+    def expire(self, now: float) -> None:
+        self.until = {name: until for name, until in self.until.items() if until > now}
