@@ -54,7 +54,9 @@ class Latencies:
         report = self.reports.get(leader)
         if report is None or follower not in report.round_trips:
             return math.inf
-        return pick(report.round_trips[follower]) + self._sync_s(follower, report, pick)
+        # One end's report may be out of date, so the worse of the two counts.
+        spans = report.round_trips[follower], self.reports.get(follower, report).round_trips.get(leader)
+        return max([pick(span) for span in spans if span is not None]) + self._sync_s(follower, report, pick)
 
     def quorum_s(self, leader: str, quorums: Quorums, pick: Pick) -> float:
         """Return how long the fastest of `quorums` takes to acknowledge an entry."""

@@ -45,6 +45,8 @@ class LatencyWatch:
         self._reported_at: dict[str, float] = {}
         self._timer_due_at = math.inf
         self._next_ping_at = 0.0
+        # Since when every sample has shown that another voter is clearly faster.
+        self._behind_since = math.inf
 
     @property
     def is_on(self) -> bool:
@@ -117,21 +119,22 @@ class LatencyWatch:
         """Decide whether this node is a slow leader, and which of its peers are slow followers."""
         latencies, own, slow = self.latencies, self._node_id, self.latencies.slow
         slow.expire(now)
+        behind_since, self._behind_since = min(self._behind_since, now), math.inf
         groups = {group.membership.at(0): group for group in self._replicas.groups.values() if group.members.is_voter}
         for group in groups.values():
             quorums = group.members.quorums
-            if latencies.quorum_s(own, quorums, low) == math.inf:
+            low_s, latest_s = latencies.commit_s(own, quorums, low), latencies.commit_s(own, quorums, latest)
+            if low_s == math.inf:
                 continue
             limit_s = slow_above_s(min(self._other_leaders(group.membership).values(), default=math.inf))
-            slow.compare(
-                own, latencies.commit_s(own, quorums, low), latencies.commit_s(own, quorums, latest), limit_s, now
-            )
+            slow.compare(own, low_s, latest_s, limit_s, now)
+            if latest_s > limit_s:
+                self._behind_since = behind_since
             # A transfer to a very slow follower would pause writes for long, even if no other follower is faster.
             limit_s = min(slow_above_s(latencies.quorum_s(own, quorums, high)), self._interval_s)
             for peer in (voter for voter in group.members.other_voters if voter in latencies.links):
-                slow.compare(
-                    peer, latencies.follow_s(own, peer, low), latencies.follow_s(own, peer, latest), limit_s, now
-                )
+                low_s, latest_s = latencies.follow_s(own, peer, low), latencies.follow_s(own, peer, latest)
+                slow.compare(peer, low_s, latest_s, limit_s, now)
 
     def _other_leaders(self, membership: Membership) -> dict[str, float]:
         """Return the longest recent commit time that each of the other voters would have had as the leader."""
@@ -143,19 +146,22 @@ class LatencyWatch:
         if not (self.is_slow or overdue_sync_s):
             return
         for group_id, replica in self._replicas.items():
-            target = self._faster_voter(replica.group, overdue_sync_s) if replica.group.is_leader else None
+            target = self._faster_voter(replica.group, now, overdue_sync_s) if replica.group.is_leader else None
             if target is not None and replica.transfer.try_hand_over_to(now, target):
                 log.info("leadership_hand_over", partition=group_id, target=target, reason="slow")
                 self._turns.wake(group_id)
 
-    def _faster_voter(self, group: RaftReplica, overdue_sync_s: float) -> str | None:
+    def _faster_voter(self, group: RaftReplica, now: float, overdue_sync_s: float) -> str | None:
         own_s = self.latencies.commit_s(self._node_id, group.members.quorums, low)
         own_s = max(0.0 if own_s == math.inf else own_s, overdue_sync_s)
         seconds, reports = self._other_leaders(group.membership), self.latencies.reports
         faster = [
             voter
             for voter in group.members.transfer_candidates
-            if own_s > slow_above_s(seconds[voter]) and group.is_nearly_caught_up(voter)
+            if own_s > slow_above_s(seconds[voter])
+            and group.is_nearly_caught_up(voter)
+            # A report that has crossed a slow link may be older than the fault, which may have hit its sender too.
+            and now - self._behind_since >= self._interval_s + self.latencies.round_trip_s([voter])
         ]
         # A node whose reads stall would soon pass the leadership back.
         faster = [voter for voter in faster if not reports[voter].has_slow_reads] or (faster if overdue_sync_s else [])

@@ -57,7 +57,7 @@ class Election:
         self.may_refuse_temporarily = False
         # The voters that have responded to this replica's latest TRANSFER_POLL.
         self._polled: set[str] = set()
-        # When this replica last voted, for itself or for another.
+        # When this replica last voted, or gave way to another candidate.
         self._voted_at = -math.inf
         # Before a restart, this replica may have been part of a leader's lease. It therefore starts as if it had just
         # heard from a leader and granted a short lease.
@@ -276,7 +276,7 @@ class Election:
             if self._pre_vote_term == request.term and (position > own_position or wins_tie):
                 # Over a slow link, two pre-votes overlap and both succeed, which splits the vote. This replica
                 # withdraws, and for long enough that the grants in flight do not count for its next attempt.
-                self._pre_vote_term = 0
+                self._pre_vote_term, self._voted_at = 0, now
                 self._events.record_attempt("pre_vote", f"gave way to {candidate}, to avoid a split vote")
                 engine.set_election_deadline(now + self._parts.settings.election_timeout_min_s)
             if engine.role == FOLLOWER:

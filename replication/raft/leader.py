@@ -214,14 +214,16 @@ class Leader:
         """The number of the read round to send now and the followers to send it to, or None if none is due.
 
         A round that is not confirmed within a heartbeat interval may have been lost, and is sent again to all voters.
+        It then covers the newer reads too, which would otherwise wait for two round trips of a slow link.
         """
         if not self._reads:
             return None
-        number = self._reads.start_round()
+        is_overdue = self._reads.is_in_flight and now > self._read_retry_at
+        number = self._reads.start_round(is_overdue=is_overdue)
         if number is None and now <= self._read_retry_at:
             return None
         self._read_retry_at = now + self._parts.settings.heartbeat_s
-        if number is None:
+        if number is None or is_overdue:
             return self._reads.last_round, self._members.ring
         preferred = self.replicator.preferred_follower(now)
         return number, self._members.ring if preferred is None else [preferred]

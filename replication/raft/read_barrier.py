@@ -39,16 +39,21 @@ class ReadBarriers:
     def __len__(self) -> int:
         return len(self._waiting)
 
+    @property
+    def is_in_flight(self) -> bool:
+        return self.last_round > self._confirmed_round
+
     def add(self, commit_index: int, callback: ReadCallback) -> None:
         """Queue a read for the next round."""
         self._waiting.append((self.last_round + 1, commit_index, callback))
 
-    def start_round(self) -> int | None:
+    def start_round(self, *, is_overdue: bool = False) -> int | None:
         """Start a round and return its number, or None if no read needs a round or a round is in flight.
 
-        Reads that arrive while a round is in flight share the next round.
+        Reads that arrive while a round is in flight share the next round. It waits for no round that `is_overdue`.
         """
-        if not self._waiting or self._waiting[-1][0] <= self.last_round or self.last_round > self._confirmed_round:
+        must_wait = self.is_in_flight and not is_overdue
+        if not self._waiting or self._waiting[-1][0] <= self.last_round or must_wait:
             return None
         self.last_round += 1
         return self.last_round

@@ -22,6 +22,7 @@ from node.encryption.keys import StoreKeys
 from node.encryption.rows import is_encrypted
 from node.encryption.store import EncryptedStore
 from node.hosting.host import NodeHost
+from node.hosting.syncs import SYNC_STUCK_S
 from node.hosting.timer import HostTimer
 from node.machine.state import PartitionState
 from node.membership.founding import FirstDirectories, identify_directory
@@ -132,7 +133,7 @@ class Process(Incarnation):
         return cipher.decrypt_row(key, stored) if cipher is not None and is_encrypted(stored) else (key, stored)
 
     def _stop(self, error: BaseException) -> None:
-        if isinstance(error, SyncFailed):
+        if isinstance(error, SyncFailed) or (type(error) is TimeoutError and self.machine.sync_delay_s > SYNC_STUCK_S):
             self.machine.crash(power_loss=False)
         elif isinstance(error, StoreError) and self.machine.store.is_full:
             self.machine.crash(power_loss=False, restart_after_s=self._randomness.uniform(*_FULL_RESTART_S))

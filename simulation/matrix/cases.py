@@ -8,7 +8,7 @@ from __future__ import annotations
 import random
 from collections.abc import Sequence
 from functools import cache
-from itertools import combinations, combinations_with_replacement, product
+from itertools import combinations, combinations_with_replacement, cycle, islice, product
 from typing import NamedTuple
 
 from simulation.base.knobs import ROUTERS, ZONES
@@ -22,10 +22,8 @@ PAIR_GAP_S_MAX = 3.0
 TERMS_MAX = 3
 PAIR_TERMS_MAX = 5
 PAIR_ACTIVITIES = ("items", "transactions", "backfill", "streams", "move", "split")
-# The runs of one pair of kinds against one activity. Each has other victims and delays.
-_PAIR_RUNS = 2
-# An election, its first entry and the next write each wait for the slow parts.
-_WRITES_PER_FAILOVER = 3
+# The pre-vote, the vote, the first entry of the term and the next write each wait for the slow parts.
+_WRITES_PER_FAILOVER = 4
 # A transaction or a change of a table waits for up to this many writes in a row.
 _WRITES_PER_REQUEST = 3
 _TIMEOUT_S = Activity.knobs.operation_ms / 1000
@@ -84,13 +82,24 @@ def cases(seed: int) -> list[Case]:
         nodes, needed = _nodes(name), set(activity.last_majority)
         may_be_needed = kind.is_link and not kind.delays_per_write
         faults = variants(fault_name, [one for one in kind.victims(nodes) if len(needed & set(one)) <= may_be_needed])
-        shift = random.Random(f"{seed}/{name}/{fault_name}").random()
+        shift = (rng := random.Random(f"{seed}/{name}/{fault_name}")).random()
+        if kind.delays_per_write and name != "items":
+            faults = _covering(faults, rng)
         for number, fault in enumerate(faults):
             # An AZ with two nodes is most dangerous while a replica moves between them, so it gets more starts.
             runs = 6 if len(set(nodes).intersection(fault.victim)) > 1 and kind.is_zone and not fault.delay_ms else 1
-            starts = (shift + number * (1 / len(faults) + bool(fault.delay_ms) / 3) + run / runs for run in range(runs))
+            starts = (shift + number / len(faults) + run / runs for run in range(runs))
             found += [Case(name, (fault,), seed, int(100 * start) % 100) for start in starts]
     return found
+
+
+def _covering(faults: list[Fault], rng: random.Random) -> list[Fault]:
+    """Return a sample in which each victim and each delay occurs at least once."""
+    victims, delays_ms = sorted({one.victim for one in faults}), sorted({one.delay_ms for one in faults})
+    rng.shuffle(victims)
+    rng.shuffle(delays_ms)
+    pairs = islice(zip(cycle(victims), cycle(delays_ms)), max(len(victims), len(delays_ms)) if faults else 0)
+    return [faults[0]._replace(victim=victim, delay_ms=delay_ms) for victim, delay_ms in pairs]
 
 
 @cache
@@ -101,8 +110,10 @@ def pair_cases(seed: int) -> list[Case]:
         nodes, rng = _nodes(activity), random.Random(f"{seed}/{activity}/{names}")
         possible = product(*(variants(name, FAULTS[name].victims(nodes)) for name in names))
         pairs = [pair for pair in possible if _is_survivable(pair, nodes)]
-        for pair in rng.sample(pairs, min(_PAIR_RUNS, len(pairs))):
-            first, second = rng.sample(pair, 2)
+        # The hardest pairs leave no majority without a slow part.
+        hard = [pair for pair in pairs if not _has_majority(pair, nodes)]
+        if pairs:
+            first, second = rng.sample(rng.choice(hard if hard and rng.random() < 0.5 else pairs), 2)
             found.append(Case(activity, (first, second), seed, rng.randrange(100), rng.choice((0.0, 0.7, 2.0, 4.0))))
     return found
 
@@ -122,8 +133,13 @@ def _is_survivable(pair: Sequence[Fault], nodes: list[str]) -> bool:
         return False
     if set(ROUTERS) <= {name for fault in pair if not fault.kind.is_link for name in fault.victim}:
         return False
-    down = {name for fault in _unusable(pair) if not fault.kind.is_link for name in fault.victim}
-    cut = [set(fault.victim) for fault in _unusable(pair) if fault.kind.is_link]
+    return _has_majority(_unusable(pair), nodes)
+
+
+def _has_majority(faults: Sequence[Fault], nodes: list[str]) -> bool:
+    """Whether the nodes of two AZs can commit without any victim of these faults."""
+    down = {name for fault in faults if not fault.kind.is_link for name in fault.victim}
+    cut = [set(fault.victim) for fault in faults if fault.kind.is_link]
     zones = [[node for node in nodes if ZONES[node] == zone] for zone in sorted({ZONES[node] for node in nodes})]
     # During a move, the two nodes of an AZ share one vote, which needs both.
     majorities = ({*one, *other} for one, other in combinations(zones, 2))

@@ -135,6 +135,9 @@ class Network:
         """Return the longest extra delay on the links of one process, or on any link."""
         return max((self.delay_s(*link) for link in self._slow if name in (None, *link)), default=0.0)
 
+    def sync_delay_s(self, node_id: str) -> float:
+        return self._processes[node_id].machine.sync_delay_s if node_id in self._processes else 0.0
+
     def is_connected(self, source: str, target: str) -> bool:
         stream = self._streams.get((source, target))
         return stream is not None and stream.is_up

@@ -24,13 +24,15 @@ if TYPE_CHECKING:
 # How long items may stay locked at pace 1 while all participants are reachable. Leaders start to query each other after
 # at most 0.7 s (node.leader.recovery), and two commits follow.
 OPEN_S_MAX = 2.0
+# The queries and the commits wait for a slow link or disk up to this many times.
+_DELAYS_MAX = 8
 _POLL_S = 0.1
 
 
 class _Transaction:
     """A transaction on which at least one partition has voted."""
 
-    __slots__ = ("ends", "open_s", "partitions", "reachable_by", "votes")
+    __slots__ = ("delay_s", "ends", "open_s", "partitions", "reachable_by", "votes")
 
     def __init__(self) -> None:
         # Empty until the first yes vote.
@@ -40,6 +42,7 @@ class _Transaction:
         self.ends: dict[int, int] = {}
         # How long the transaction has been open while it could have been finished, and its leaders during that time.
         self.open_s = 0.0
+        self.delay_s = 0.0
         self.reachable_by: tuple[str, ...] = ()
 
     @property
@@ -147,13 +150,11 @@ class TransactionChecks:
             transaction.reachable_by = names
             return
         # Round trips wait for their stream's backlog: up to half a second behind a lost packet, more on a slow link.
-        if any(network.backlog_s(one, other) > _POLL_S * pace for one in names for other in names):
-            return
-        # Commits wait for backlogs too, even if one node leads all the partitions.
-        if not all(_commits_promptly(leaders[one], one, network, _POLL_S * pace) for one in transaction.partitions):
-            return
+        delays_s = [network.backlog_s(one, other) for one in names for other in names]
+        delays_s += [_commit_delay_s(leaders[one], one, network) for one in transaction.partitions]
+        transaction.delay_s = max(transaction.delay_s, *delays_s, 0.0)
         transaction.open_s += _POLL_S * pace
-        if transaction.open_s > OPEN_S_MAX * pace:
+        if transaction.open_s > OPEN_S_MAX * pace + _DELAYS_MAX * transaction.delay_s:
             raise self._world.violation(
                 f"transaction {transaction_id.hex()} is open for {transaction.open_s:.1f} s, though its partitions "
                 f"{transaction.partitions} are led by {names}: votes {transaction.votes}, ends {transaction.ends}"
@@ -192,11 +193,14 @@ def _can_commit(leader: Process, group_id: int, machines: Mapping[str, Machine],
     return has_majorities((one.node_id for one in intact if _can_communicate([leader, one], network)), group.membership)
 
 
-def _commits_promptly(leader: Process, group_id: int, network: Network, backlog_s_max: float) -> bool:
-    """Whether the streams between the leader and a majority of the voters have no long backlog in either direction."""
-    own, membership = leader.node_id, leader.host.group(group_id).membership
-    backlogs_s = {one: max(network.backlog_s(own, one), network.backlog_s(one, own)) for one in membership.voters}
-    return has_majorities((one for one, backlog_s in backlogs_s.items() if backlog_s <= backlog_s_max), membership)
+def _commit_delay_s(leader: Process, group_id: int, network: Network) -> float:
+    """Return the longest delay of the leader's disk, or of a link or a disk in its fastest majority."""
+    own, quorums = leader.node_id, leader.host.group(group_id).members.quorums
+
+    def delay_s(node_id: str) -> float:
+        return max(network.backlog_s(own, node_id), network.backlog_s(node_id, own), network.sync_delay_s(node_id))
+
+    return min(max(map(delay_s, (own, *peers))) for peers in quorums)
 
 
 def _can_communicate(processes: list[Process], network: Network) -> bool:
