@@ -15,6 +15,7 @@ from dax.cache.leader import Leader
 from dax.cache.links import LEASE_WAIT_S, Dial, Link
 from dax.cache.record import Record, RecordStore
 from dax.cache.replica import Replica
+from dax.cache.routes import fastest_route, relay
 from dax.cache.state import NodeState
 from dynamo.errors import DynamoError
 from runtime.logs import get_logger
@@ -28,6 +29,10 @@ TAKEOVER_DELAY_S: Final = 0.3
 TAKEOVER_DELAY_S_MAX: Final = 5.0
 # A node that is not a member has an empty cache, so it waits this much longer to let a member take over.
 NON_MEMBER_DELAY_S: Final = 0.5
+# How often a replica with a slow or relayed link looks for a better route.
+ROUTE_CHECK_S: Final = 0.4
+# A replica replaces a slow leader only if it reads the record within this time itself.
+QUICK_READ_S: Final = 0.2
 
 
 class Election:
@@ -42,7 +47,11 @@ class Election:
         self._leader: Leader | None = None
         self._replica: Replica | None = None
         self._takeover_delay_s = TAKEOVER_DELAY_S
-        # The current epoch, and since when this node has had no contact with its leader.
+        # The node to which the replica's link leads: the leader or a relay.
+        self._route = ""
+        # In this order, different nodes prefer different relays.
+        self._relays = sorted(state.peers, key=lambda peer: (peer < state.node_id, peer))
+        # The record's revision, and since when this node has seen no sign of life from its leader.
         self._leaderless_since = (-1, 0.0)
 
     async def run(self) -> None:
@@ -53,9 +62,11 @@ class Election:
             await asyncio.sleep(RETRY_S)
 
     async def accept(self, link: Link) -> None:
-        """Serve a link that another node has opened, if this node is the leader."""
+        """Serve a link that another node has opened, or relay it if this node has a direct link to the leader."""
         if self._leader is not None:
             await self._leader.serve(link)
+        elif self._route and self._route == self._state.leader_id:
+            await relay(link, self._dial(self._route))
 
     def leave(self) -> None:
         """Give up the lease if this node is a replica. Call it just before cancelling `run`."""
@@ -68,10 +79,10 @@ class Election:
             await self._leader.resign()
 
     async def _take_part(self, record: Record) -> None:
-        if record.epoch != self._leaderless_since[0]:
-            self._leaderless_since = record.epoch, self._now_s()
+        if record.revision != self._leaderless_since[0]:
+            self._leaderless_since = record.revision, self._now_s()
         if record.leader in self._state.peers and await self._follow(record):
-            self._leaderless_since, self._takeover_delay_s = (record.epoch, self._now_s()), TAKEOVER_DELAY_S
+            self._leaderless_since, self._takeover_delay_s = (record.revision, self._now_s()), TAKEOVER_DELAY_S
         elif self._now_s() - self._leaderless_since[1] >= self._wait_s(record):
             await self._take_over(record)
 
@@ -80,11 +91,35 @@ class Election:
         return (self._takeover_delay_s if record.leader else 0.0) + (NON_MEMBER_DELAY_S if is_outsider else 0.0)
 
     async def _follow(self, record: Record) -> bool:
-        self._replica = Replica(self._state, record, self._dial(record.leader))
+        """Follow the leader over one link, and replace it if it is slow. Returns whether it was serving."""
+        # Writes wait for every member, so a node that is too slow to keep a lease must not join.
+        if (route := await self._fastest_route(record)) is None:
+            return False
+        self._route = route
+        replica = self._replica = Replica(self._state, record, self._dial(route))
         try:
-            return await self._replica.run()
+            had_lease = await replica.run(until=self._watch(replica, record, route))
         finally:
             self._replica = None
+        if replica.is_leader_slow and (current := await self._read_quickly()) and current.epoch == record.epoch:
+            await self._take_over(current)
+        return had_lease or self._route != route
+
+    async def _watch(self, replica: Replica, record: Record, route: str) -> None:
+        """Return when there is a better route, or when this node would be a faster leader."""
+        while self._route == route and not (replica.is_leader_slow and await self._read_quickly()):
+            await asyncio.sleep(ROUTE_CHECK_S)
+            if not replica.is_leader_slow and (route != record.leader or replica.is_link_slow):
+                self._route = await self._fastest_route(record) or route
+
+    async def _fastest_route(self, record: Record) -> str | None:
+        return await fastest_route(self._dial, self._state.clock, record.leader, self._relays, self._route)
+
+    async def _read_quickly(self) -> Record | None:
+        with suppress(DynamoError, TimeoutError):
+            async with asyncio.timeout(QUICK_READ_S):
+                return await self._store.read()
+        return None
 
     async def _take_over(self, previous: Record) -> None:
         state = self._state

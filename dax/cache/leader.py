@@ -2,7 +2,7 @@
 
 The leader renews its lease in either of two ways: it finds its own epoch in the record, which is in the database, or
 all other nodes confirm a lease that it recently granted them. So the cache keeps serving hits while the database is
-down, and an idle cache cluster writes nothing.
+down, and an idle cache cluster with all its nodes writes nothing.
 
 Invariant: the leader's lease ends at most LEASE_S after another node has written a new epoch to the record. No
 replica's lease outlasts the leader's.
@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 from dataclasses import replace
+from typing import Final
 
 from dax.cache.coordinator import Coordinator, Requester
 from dax.cache.links import HEARTBEAT_S, LEASE_S, LEASE_WAIT_S, Link
@@ -23,6 +24,9 @@ from dax.cache.state import NodeState
 from dynamo.errors import DynamoError
 from services.jobs.waiting import take_signal, wait_for_event
 from wire.dax_pb2 import DaxGrant, DaxHello, DaxMessage, DaxPing, DaxWelcome
+
+# How often a leader that lacks some nodes rewrites the record. They wait longer than this before they take over.
+REWRITE_S: Final = 0.4
 
 
 class Leader:
@@ -41,6 +45,7 @@ class Leader:
         self._coordinator = Coordinator(state.caches, state.doubts, self._members, state.clock)
         # When the last read of the record began.
         self._confirmed_s = -LEASE_S
+        self._written_s = self._now_s()
         self._members_changed = asyncio.Event()
         self._is_over = asyncio.Event()
 
@@ -81,7 +86,11 @@ class Leader:
 
         def take(message: DaxMessage) -> None:
             nonlocal member
-            if self._is_over.is_set() or (member is None and not self._accepts(message.hello)):
+            if member is None and message.HasField("ping"):
+                # A probe of the route.
+                link.send(DaxMessage(grant=DaxGrant()))
+                link.close()
+            elif self._is_over.is_set() or (member is None and not self._accepts(message.hello)):
                 link.close()
             elif member is None:
                 member = self._welcome(message.hello, link)
@@ -163,6 +172,15 @@ class Leader:
         self._renew()
         staying, leaving = self._members.staying(), self._members.leaving()
         # Write even if the record omits the leaving members: an earlier write that lists them may be in flight.
-        must_write = bool(leaving) or staying != record.members
+        must_write = bool(leaving) or staying != record.members or self._must_show_life(began_s)
         if must_write and await self._store.write(replace(record, revision=record.revision + 1, members=staying)):
+            self._written_s = began_s
             self._members.remove(leaving)
+
+    def _must_show_life(self, now_s: float) -> bool:
+        """Whether to rewrite the record, so that nodes that cannot reach this leader do not depose it.
+
+        A leader without a majority does not, because it may be the one that is cut off.
+        """
+        linked, peers = len(self._members.links()), len(self._state.peers)
+        return peers - linked <= linked < peers and now_s >= self._written_s + REWRITE_S

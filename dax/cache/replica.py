@@ -6,11 +6,12 @@ Invariant: messages are applied in the leader's order, so a lease is granted onl
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
-from typing import Final
+from collections.abc import Coroutine, Iterable
+from typing import Any, Final
 
 from dax.cache.links import HEARTBEAT_S, LEASE_WAIT_S, Link
 from dax.cache.record import Record
+from dax.cache.routes import run_until_first_ends
 from dax.cache.session import Session
 from dax.cache.state import NodeState
 from wire.dax_pb2 import DaxEntry, DaxGrant, DaxHello, DaxInvalidation, DaxMessage, DaxPing, DaxWelcome
@@ -19,6 +20,11 @@ from wire.dax_pb2 import DaxEntry, DaxGrant, DaxHello, DaxInvalidation, DaxMessa
 WELCOME_S: Final = 1.2
 # A replica abandons a leader that grants no lease for this long. A new leader first waits out the old lease.
 NO_LEASE_S: Final = LEASE_WAIT_S + 3 * HEARTBEAT_S
+# A link is slow if a ping takes longer than this.
+SLOW_PING_S: Final = 0.06
+# A leader is slow if it grants only leases below SHORT_LEASE_S for SLOW_LEADER_S. It then often has no lease itself.
+SHORT_LEASE_S: Final = 0.85
+SLOW_LEADER_S: Final = LEASE_WAIT_S + 2 * HEARTBEAT_S
 
 
 class Replica:
@@ -32,19 +38,30 @@ class Replica:
         self._leased_s = self._now_s()
         self._response_due_s = self._leased_s + WELCOME_S
         self._had_lease = False
+        # The round trip of the last ping that got a response, and when that ping was sent.
+        self._ping_s = 0.0
+        self._pinged_s = self._leased_s
+        # When the leader last granted a long lease. This is on its clock, so a pause of this node does not count.
+        self._long_granted_s = 0.0
 
-    async def run(self) -> bool:
-        """Follow until the link ends or the leader stops granting leases. Returns whether it granted any."""
+    @property
+    def is_link_slow(self) -> bool:
+        return self._ping_s > SLOW_PING_S or self._now_s() > self._pinged_s + HEARTBEAT_S + SLOW_PING_S
+
+    @property
+    def is_leader_slow(self) -> bool:
+        return self._granted_s > self._long_granted_s + SLOW_LEADER_S
+
+    async def run(self, until: Coroutine[Any, Any, None]) -> bool:
+        """Follow until the link ends, the leader stops granting leases or `until` returns.
+
+        Returns whether the leader granted any lease.
+        """
         state, record = self._state, self._record
         hello = DaxHello(cluster_id=state.cluster_id, node_id=state.node_id, epoch=record.epoch, member=state.member)
         self._link.send(DaxMessage(hello=hello))
         try:
-            async with asyncio.TaskGroup() as tasks:
-                # Closing a link does not end its attempt to connect.
-                both = [tasks.create_task(self._link.run(self._take)), tasks.create_task(self._ping())]
-                await asyncio.wait(both, return_when=asyncio.FIRST_COMPLETED)
-                for task in both:
-                    task.cancel()
+            await run_until_first_ends(self._link.run(self._take), self._ping(), until)
         finally:
             self._link.close()
             state.detach()
@@ -91,9 +108,12 @@ class Replica:
 
     def _take_grant(self, grant: DaxGrant) -> None:
         self._granted_s = grant.granted_s
+        self._ping_s, self._pinged_s = self._now_s() - grant.sent_s, grant.sent_s
         # After this time, the leader dismisses this member.
         self._response_due_s = self._now_s() + LEASE_WAIT_S
         self._state.live_nodes = tuple(grant.live_nodes)
+        if grant.lease_s >= SHORT_LEASE_S or not self._long_granted_s:
+            self._long_granted_s = grant.granted_s
         if grant.lease_s:
             self._leased_s, self._had_lease = self._now_s(), True
             self._state.extend_lease(grant.sent_s + grant.lease_s)

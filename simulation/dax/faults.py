@@ -15,6 +15,8 @@ _DURATIONS_S = ((0.05, 1.0), (1.0, 3.0), (3.0, 8.0))
 FAULT_S_MAX = 8.0
 _LEADER_PROBABILITY = 0.5
 _LATE_WRITES_S = 0.5
+# The delay of a slow link is log-uniform in this range.
+_SLOW_S_MIN, _SLOW_S_MAX = 0.05, 5.0
 
 
 class DaxFaults:
@@ -93,7 +95,11 @@ class DaxFaults:
             case DaxFault.CUT if paths:
                 self._rng.choice(paths).cut_until_s = until_s
             case DaxFault.SLOW_LINK if paths:
-                self._rng.choice(paths).slow_until_s = until_s
+                path = self._rng.choice(paths)
+                path.slow_until_s, path.slow_s = (
+                    until_s,
+                    _SLOW_S_MIN * (_SLOW_S_MAX / _SLOW_S_MIN) ** self._rng.random(),
+                )
             case DaxFault.ISOLATE:
                 for path in paths:
                     path.cut_until_s = until_s

@@ -26,6 +26,8 @@ class Path:
 
     cut_until_s: float = 0.0
     slow_until_s: float = 0.0
+    # The extra delay while the path is slow.
+    slow_s: float = 0.0
     congested_until_s: float = 0.0
 
 
@@ -50,6 +52,7 @@ class LinkEnd:
 
     def send(self, message: DaxMessage) -> None:
         if not self.is_closed:
+            self._network.relayed_links += message.hello.node_id not in ("", self.node_id)
             self.peer.expect(message, self._network.delay_s(self._path))
 
     def close(self) -> None:
@@ -104,12 +107,13 @@ class DaxNetwork:
         self.listeners: dict[str, tuple[Incarnation, Accept]] = {}
         # The probability that closing a link loses messages that were already sent.
         self.loss_at_close = 0.0
+        self.relayed_links = 0
         self._latency_s = latency_s
 
     def delay_s(self, path: Path) -> float:
         now_s = self.world.now
-        latency_s = 0.4 if now_s < path.slow_until_s else self._latency_s
-        return max(0.0, path.cut_until_s - now_s) + latency_s * self.rng.uniform(0.2, 1.8)
+        extra_s = path.slow_s * self.rng.uniform(0.9, 1.1) if now_s < path.slow_until_s else 0.0
+        return max(0.0, path.cut_until_s - now_s) + extra_s + self._latency_s * self.rng.uniform(0.2, 1.8)
 
     def dial(self, node_id: str, life: Incarnation, peer_id: str) -> LinkEnd:
         peer_life, accept = self.listeners.get(peer_id, (None, None))

@@ -56,6 +56,8 @@ class Conditions:
     late_until_s: float = 0.0
     cut_until_s: dict[str, float] = field(default_factory=dict)
     read_only_until_s: dict[str, float] = field(default_factory=dict)
+    # A lasting extra delay in each direction.
+    delay_s: dict[str, float] = field(default_factory=dict)
 
 
 class ModelDatabase:
@@ -128,7 +130,8 @@ class ModelDatabase:
         def respond(delay_s: float, outcome: _Result | DynamoError) -> None:
             life.later(delay_s, lambda: None if response.done() else response.set_result(outcome))
 
-        there_s, back_s = self._latency_s(), self._latency_s()
+        extra_s = self.conditions.delay_s.get(life.name, 0.0)
+        there_s, back_s = self._latency_s() + extra_s, self._latency_s() + extra_s
         timeout = internal_server_error() if is_write else service_unavailable()
         if not life.is_alive or self.world.now < self.conditions.cut_until_s.get(life.name, 0.0):
             respond(*self.rng.choice(((0.001, service_unavailable()), (self._timeout_s, timeout))))

@@ -132,6 +132,7 @@ class DaxRun:
         report, counts = new_report(self.world, self.plan, violation), self._clients.counts
         report.faults = dict(sorted(self._faults.counts.items()))
         report.of_kind = {"cached_reads": counts["cached_reads"], "takeovers": self._cluster.takeovers}
+        report.of_kind["relayed_links"] = self._cluster.network.relayed_links
         if isinstance(self._database, StoredDatabase):
             self._database.add_to(report)
         report.answered, report.refused, report.unknown = counts["answered"], counts["refused"], counts["unknown"]

@@ -3,6 +3,7 @@
 import asyncio
 import socket
 from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
 
 import grpc
 import pytest
@@ -35,9 +36,12 @@ class Records:
 
 
 @asynccontextmanager
-async def two_nodes():
-    """The leader, the replica, and the replica's peer address. Their clocks stand still, so no lease expires."""
-    servers, records = [PipeServer(), PipeServer()], Records()
+async def cache_nodes(count=2, cut=()):
+    """The leader, the replicas, and the first replica's peer address. Their clocks stand still, so no lease expires.
+
+    `cut` holds the pairs of nodes whose connections are accepted, but get no response.
+    """
+    servers, records = [PipeServer() for _ in range(count)], Records()
     ports = [server.add_insecure_port("127.0.0.1:0") for server in servers]
     listed = [
         {"id": f"d{n}", "az": "az-a", "port": 1 + n, "peer_port": port, "metrics_port": 11 + n}
@@ -45,13 +49,15 @@ async def two_nodes():
     ]
     settings = load_settings(yaml.safe_dump({"dax": {"nodes": listed}}), "cluster.yaml")
 
-    def dial(node_id):
-        return DialedLink(settings.dax.node(node_id).peer_address, None)
+    def dial(own_id, node_id):
+        is_cut = (own_id, node_id) in cut
+        return DialedLink(silent_address if is_cut else settings.dax.node(node_id).peer_address, None)
 
     async with AsyncExitStack() as stack, asyncio.timeout(30):
-        nodes = []
+        silent = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+        nodes, silent_address = [], f"127.0.0.1:{silent.getsockname()[1]}"
         for own, server in zip(settings.dax.nodes, servers, strict=True):
-            node = CacheNode(settings, own.id, "ours", ManualClock(), records, dial)
+            node = CacheNode(settings, own.id, "ours", ManualClock(), records, partial(dial, own.id))
             server.add_generic_rpc_handlers(PeerService(node, None, settings.dax, lambda _: None).handlers())
             await server.start()
             stack.push_async_callback(server.stop, None)
@@ -78,7 +84,7 @@ def test_values_larger_than_the_grpc_flow_control_window_pass_between_leader_and
     values = {b"i%d" % n: bytes([n]) * 400_000 for n in range(40)}
 
     async def run():
-        async with two_nodes() as (leader, replica, _):
+        async with cache_nodes() as (leader, replica, _):
             async with replica.writing(list(values)) as writing:
                 writing.written.update(values)
             replica.caches.clear()
@@ -94,7 +100,7 @@ def test_values_larger_than_the_grpc_flow_control_window_pass_between_leader_and
 
 def test_flush_request_to_a_dax_replica_also_empties_the_cache_of_the_leader():
     async def run():
-        async with two_nodes() as (leader, _, address):
+        async with cache_nodes() as (leader, _, address):
             async with leader.writing([b"ia"]) as writing:
                 writing.written[b"ia"] = b"value"
             with pytest.raises(grpc.aio.AioRpcError, match="belongs to another cluster"):
@@ -102,6 +108,18 @@ def test_flush_request_to_a_dax_replica_also_empties_the_cache_of_the_leader():
             assert len(leader.caches.items) == 1
             status = await call(address, services.DAX_FLUSH, "ours")
             assert (len(leader.caches.items), status.items.entries, status.leader_id) == (0, 0, "d0")
+
+    asyncio.run(run())
+
+
+def test_replica_that_cannot_reach_the_leader_writes_through_another_replica():
+    async def run():
+        async with cache_nodes(count=3, cut=[("d2", "d0")]) as (*nodes, _):
+            async with nodes[2].writing([b"ia"]) as writing:
+                writing.written[b"ia"] = b"value"
+            assert [node.status().leader_id for node in nodes] == ["d0"] * 3
+            for node in (nodes[0], nodes[2]):
+                assert node.caches.hit(b"ia", node.state.clock.monotonic()) == b"value"
 
     asyncio.run(run())
 
