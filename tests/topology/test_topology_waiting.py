@@ -62,6 +62,32 @@ def test_status_names_the_failed_node_that_blocks_a_move_or_split(fault: dict[st
     ]
 
 
+def joint_move_lines(*, cut: Collection[str], without_replica: str = "") -> list[str]:
+    """n1 leads partition 1, shares its vote with n4, and must hand over before it can leave."""
+    layout = moving_to_n4()
+    statuses = statuses_of(layout, cut=cut)
+    statuses["n4"].replicas.add(partition=1, role="follower")
+    (leader,) = (replica for replica in statuses["n1"].replicas if replica.partition == 1)
+    leader.voters.append("n4")
+    leader.pair.extend(["n1", "n4"])
+    if without_replica:
+        del statuses[without_replica].replicas[1]
+    return lines(layout, statuses)
+
+
+def test_status_names_the_cut_links_that_keep_a_leaving_leader_from_handing_over() -> None:
+    assert joint_move_lines(cut=["n1-n2", "n2-n4", "n3-n4"], without_replica="n2") == [
+        "the move of partition 1 cannot finish while node n2 is cut off from n1",
+        "the move of partition 1 cannot finish while node n4 is cut off from n3",
+        "the move of partition 1 cannot finish while node n3 is cut off from n4",
+    ]
+
+
+@pytest.mark.parametrize("cut", [[], ["n1-n2"], ["n1-n2", "n2-n4", "n3-n4"]])
+def test_move_is_not_reported_while_a_successor_of_its_leader_can_be_elected(cut: list[str]) -> None:
+    assert joint_move_lines(cut=cut) == []
+
+
 def test_status_reports_a_leadership_transfer_blocked_by_a_slow_disk() -> None:
     layout = moving_to_n4()
     statuses = statuses_of(layout)

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from topology.base.quorum import is_quorum
 from topology.placement.assignment import CATALOG_PARTITION
 from topology.placement.moves import wanted_replicas
 from topology.placement.nodes import is_serving
@@ -131,6 +132,25 @@ class _Cluster:
                     yield job, node_id, reason
         if not partition.target_replicas:
             yield from self._evacuation_waits(partition)
+        if leader not in wanted and not arriving:
+            for node_id, reason in self._successor_waits(replicas, leader, wanted):
+                for job in ("move", "split") if partition.split.child else ("move",):
+                    yield job, node_id, reason
+
+    def _successor_waits(
+        self, replicas: dict[str, ReplicaStatus], leader: str, wanted: Sequence[str]
+    ) -> list[tuple[str, str]]:
+        """Return (node, reason) for each obstacle if the leader must leave, but no remaining voter could be elected."""
+        voters, pair = replicas[leader].voters, replicas[leader].pair
+        waits = [(node_id, reason) for node_id in wanted if (reason := self._failure(node_id, leader))]
+        # A voter that has missed a split has no replica until it reaches the leader.
+        able = [node_id for node_id in voters if node_id in replicas and not self._failure(node_id)]
+        for successor in (node_id for node_id in able if node_id in wanted and self._are_connected(node_id, leader)):
+            reached = [node_id for node_id in able if self._are_connected(node_id, successor)]
+            if is_quorum(reached, voters, pair):
+                return []
+            waits += [(node_id, f"is cut off from {successor}") for node_id in able if node_id not in reached]
+        return waits
 
     def _evacuation_waits(self, partition: pb.Partition) -> Iterator[tuple[str, str, str]]:
         holders = [node for node in self._layout.nodes if node.id in partition.replicas]
