@@ -1274,14 +1274,16 @@ class SplitReply(_message.Message):
     def __init__(self, accepted: bool = ..., leader: _Optional[str] = ..., reason: _Optional[str] = ..., child: _Optional[int] = ...) -> None: ...
 
 class JoinRequest(_message.Message):
-    __slots__ = ("node", "cluster_id", "level")
+    __slots__ = ("node", "cluster_id", "level", "forwarded_by")
     NODE_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     LEVEL_FIELD_NUMBER: _ClassVar[int]
+    FORWARDED_BY_FIELD_NUMBER: _ClassVar[int]
     node: _catalog_pb2.Node
     cluster_id: str
     level: int
-    def __init__(self, node: _Optional[_Union[_catalog_pb2.Node, _Mapping]] = ..., cluster_id: _Optional[str] = ..., level: _Optional[int] = ...) -> None: ...
+    forwarded_by: str
+    def __init__(self, node: _Optional[_Union[_catalog_pb2.Node, _Mapping]] = ..., cluster_id: _Optional[str] = ..., level: _Optional[int] = ..., forwarded_by: _Optional[str] = ...) -> None: ...
 
 class NodeReply(_message.Message):
     __slots__ = ("accepted", "leader", "reason", "layout")

@@ -103,6 +103,8 @@ REUSED_PARTITION_IDS_LEVEL = 13
 COMPARISONS_LEVEL = 13
 # Nodes and routers measure their links and disks with pings, and the status of a node reports the results.
 LATENCIES_LEVEL = 13
+# A replica of the catalog forwards a request to join to its leader (JoinRequest.forwarded_by).
+FORWARDED_JOINS_LEVEL = 13
 
 # The level that each CatalogCommand requires. An older catalog replica would ignore an unknown command and diverge.
 # `set_level` requires none, because it is proposed only when every process supports the new level.

@@ -21,6 +21,7 @@ from node.faults.injector import FaultInjector
 from node.hosting.host import NodeHost
 from node.hosting.own_entries import commit_own
 from node.machine.history import History
+from node.membership.joining import OpenChannel
 from node.membership.service import MembershipService
 from node.monitoring import raft_report, transaction_report
 from node.monitoring.comparison import ComparisonService
@@ -39,6 +40,7 @@ from topology.status.stream_readers import READ_STREAMS_MAX, READS_REMEMBERED_S
 from wire import catalog_pb2, data_pb2, log_pb2, services
 from wire.http2 import direct
 from wire.http2.stream import Stream
+from wire.http2.unary import UnaryChannel
 from wire.levels import (
     DISK_WAITS_LEVEL,
     HUNG_DISKS_LEVEL,
@@ -68,13 +70,14 @@ class NodeService:
         pacer: Pacer,
         operations_in_flight_max: int,
         connected_peers: Callable[[], list[str]],
+        open_channel: OpenChannel = UnaryChannel,
         faults: FaultInjector | None = None,
         damage: str = "",
         is_disk_full: Callable[[], bool] = lambda: False,
         settings_json: bytes = b"",
         first_directories: Mapping[str, int] | None = None,
     ) -> None:
-        """If `faults` is given, router streams and reports pass through fault injection.
+        """If `faults` is given, router streams, reports and forwarded joins pass through fault injection.
 
         `damage` describes store damage found at startup. `settings_json` is sent to joining nodes.
         """
@@ -94,7 +97,8 @@ class NodeService:
         self._started_at = clock.monotonic()
         self._settings_json = settings_json
         self._first_directories = first_directories
-        self.membership = MembershipService(host, cluster_id, self._commit)
+        shape_call = faults.links.dial_report if faults is not None else None
+        self.membership = MembershipService(host, cluster_id, self._commit, open_channel, shape_call)
         self.splitting = SplitService(host, self._commit)
         self._comparisons = ComparisonService(host, cluster_id, clock)
 
@@ -102,9 +106,11 @@ class NodeService:
         """Return the gRPC handlers to register with the server."""
         pipe: services.StreamHandler = self.pipe
         report: services.UnaryHandler = self.report
+        join: services.UnaryHandler = self.membership.join
         if self._faults is not None:
             pipe = self._faults.links.accept_routers(pipe)
             report = self._faults.links.accept_reports(report, lambda request: str(request.node_id))
+            join = self._faults.links.accept_reports(join, lambda request: str(request.forwarded_by))
         reports, statuses = services.repeated(report), services.repeated(self.status)
         return [
             services.stream_handler(services.DATA_PIPE, data_pb2.RouterFrame.FromString, pipe),
@@ -121,7 +127,7 @@ class NodeService:
                     services.ADMIN_MOVE: (data_pb2.MoveRequest.FromString, self.move),
                     services.ADMIN_SPLIT: (data_pb2.SplitRequest.FromString, self.splitting.split),
                     services.ADMIN_SET_NODE: (catalog_pb2.ChangeNode.FromString, self.membership.set_node),
-                    services.CONTROL_JOIN: (data_pb2.JoinRequest.FromString, self.membership.join),
+                    services.CONTROL_JOIN: (data_pb2.JoinRequest.FromString, join),
                     services.ADMIN_FINISH_UPGRADE: (data_pb2.FinishUpgradeRequest.FromString, self.finish_upgrade),
                     services.ADMIN_TRANSACTIONS: (data_pb2.TransactionsRequest.FromString, self.transactions),
                     services.ADMIN_RAFT: (data_pb2.RaftRequest.FromString, self.raft),

@@ -186,6 +186,7 @@ class NodeProcess:
             pacer=self.pacer,
             operations_in_flight_max=settings.limits.operations_in_flight_max,
             connected_peers=lambda: sorted(peer for peer, link in self.links.links.items() if link.is_up),
+            open_channel=self._open_channel,
             faults=self.faults,
             damage=damage,
             is_disk_full=self._is_disk_full,

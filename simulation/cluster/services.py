@@ -105,6 +105,7 @@ class NodeServices:
             pacer=Pacer(0),
             operations_in_flight_max=settings.limits.operations_in_flight_max,
             connected_peers=lambda: sorted(host.manager.connected_peers),
+            open_channel=pipes.open_channel(process),
             is_disk_full=lambda: machine.store.is_full,
         )
         process.status, process.expiry_clock = service.own_status, sweeper._steady_clock

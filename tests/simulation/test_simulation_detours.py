@@ -5,10 +5,14 @@ import math
 import pytest
 from table_builder import GlobalIndex, table_definition
 
+from node.hosting.node_directory import store_nodes
+from node.membership.joining import join
 from node.monitoring.transaction_report import open_votes
 from simulation.base.world import Violation
+from simulation.cluster.process import CLUSTER_ID
 from topology.placement.nodes import held_by
 from topology.settings.cluster import MembershipSettings
+from wire import catalog_pb2
 
 pytestmark = [pytest.mark.simulation, pytest.mark.fast]
 
@@ -143,3 +147,24 @@ def test_lost_replica_is_replaced_despite_a_broken_link_to_the_metadata_leader(s
     cluster.machines["n4"].retire()
     cluster.cut("n1", "n5")
     cluster.poll_until(lambda: 1 not in held_by(cluster.newest_catalog(), "n4"))
+
+
+def test_node_joins_and_reports_while_its_link_to_the_catalog_leader_is_cut(start):
+    cluster = start()
+    assert cluster.leaders()[0] == "n1"
+    # The simulated clients send the request to join on behalf of the new node.
+    for link in (("clients", "n1"), ("n1", "clients")):
+        cluster.pipes.cut(*link, math.inf)
+    wanted = catalog_pb2.Node(az="az-b", address="127.0.0.1:7301", disk_id="new")
+    seeds = [cluster.machines["n2"].address]
+    layout = cluster.complete(join(wanted, CLUSTER_ID, seeds, cluster.pipes.open_channel(cluster.clients)))
+    machine = cluster.add_machine(layout.nodes[-1], 1.0)
+    store_nodes(machine.store, layout)
+    machine.store.write_batch()
+    machine.store.sync()
+    cluster.cut("n1", "n4")
+    machine.start()
+    cluster.run_for(2 * REPLACE_AFTER_S)
+    catalog = cluster.newest_catalog()
+    assert not catalog.nodes[-1].lost
+    assert machine.process.host.catalog.version == catalog.version
