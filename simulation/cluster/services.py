@@ -93,7 +93,6 @@ class NodeServices:
         relay = NodeRelay(host, founding.cluster_id, process.directories, clock, pipes.open_channel(process), tasks)
         tables = LateTableDaemon(host, clock, upkeep, relay.detours, pipes.open_channel(process), disk=disk)
         tables.held_reports = held_reports
-        replicas = ReplicaDaemon(host, clock, lambda: tables.confirmed_at, tables.changed)
         sweeper = ExpirySweeper(host, clock, settings.background.ttl_sweep_interval_ms / 1000)
         service = NodeService(
             host,
@@ -111,7 +110,7 @@ class NodeServices:
         process.status, process.expiry_clock = service.own_status, sweeper._steady_clock
         tasks.start("tables", tables.run())
         tasks.start("leaders", leaders.run())
-        tasks.start("replicas", replicas.run())
+        tasks.start("replicas", ReplicaDaemon(host, clock, lambda: tables.confirmed_at, tables.changed).run())
         tasks.start("expiry", sweeper.run())
         if machine.knobs.automatic_split_bytes:
             tasks.start("split-watch", tables.split_watch.run(Machine(), process.store))
