@@ -13,7 +13,7 @@ BUILD := $(VENV)/.installed-build
 INSTALL = $(BIN)/python -P scripts/setup_packages.py --use-pep517 --constraint requirements.lock
 
 .PHONY: setup help up status down compile clean test test-unit test-slow npm-packages test-programs test-compiled \
-	test-python check format sim soak matrix model mutants up-compose engine test-compose test-kubernetes stubs \
+	test-python check format sim soak matrix pairs model mutants up-compose engine test-compose test-kubernetes stubs \
 	api-support settings cli-reference fault-reference kustomize wheel release wheels-check chaos-page bench \
 	bench-backups bench-checkers bench-dax bench-functions bench-goals bench-membership bench-page bench-paired \
 	bench-peers bench-reads bench-regions bench-sdk bench-splits bench-streams bench-sustained bench-testing bench-vectors

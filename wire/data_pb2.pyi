@@ -1043,14 +1043,16 @@ class TransferReply(_message.Message):
     def __init__(self, transferred: _Optional[int] = ..., still_leading: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class RouterVersion(_message.Message):
-    __slots__ = ("router_id", "catalog_version", "level")
+    __slots__ = ("router_id", "catalog_version", "level", "is_slow")
     ROUTER_ID_FIELD_NUMBER: _ClassVar[int]
     CATALOG_VERSION_FIELD_NUMBER: _ClassVar[int]
     LEVEL_FIELD_NUMBER: _ClassVar[int]
+    IS_SLOW_FIELD_NUMBER: _ClassVar[int]
     router_id: str
     catalog_version: int
     level: int
-    def __init__(self, router_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., level: _Optional[int] = ...) -> None: ...
+    is_slow: bool
+    def __init__(self, router_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., level: _Optional[int] = ..., is_slow: bool = ...) -> None: ...
 
 class DroppedTable(_message.Message):
     __slots__ = ("table_id", "partition")

@@ -226,14 +226,17 @@ class ReportBook:
         return [report.body for report in self.reports.values() if now - report.at <= REPORT_TIMEOUT_S]
 
     def served_version(self, now: float, *, by_nodes: bool = True) -> int:
-        """Return the lowest catalog version among live routers and, if `by_nodes`, nodes. 0 if no node is alive."""
+        """Return the lowest catalog version among live routers and, if `by_nodes`, nodes. 0 if no node is alive.
+
+        Without `by_nodes`, a request may be waiting, so a slow router is left out like one that does not report.
+        """
         alive = self.alive(now)
         if not alive:
             return 0
         # Several nodes report each router, so use the highest version reported for it.
         routers: dict[str, int] = {}
         for report in alive:
-            for router in report.routers:
+            for router in (one for one in report.routers if by_nodes or not one.is_slow):
                 routers[router.router_id] = max(router.catalog_version, routers.get(router.router_id, 0))
         nodes = [report.catalog_version for report in alive]
         return min([min(nodes) if by_nodes else max(nodes), *routers.values()])

@@ -235,9 +235,8 @@ class TableDaemon:
         report = data_pb2.NodeReport(node_id=host.settings.node_id, catalog_version=host.catalog_version, level=LEVEL)
         report.cluster_id, report.purge_round = host.settings.cluster_id, self._purge_round
         for session in host.sessions:
-            report.routers.add(
-                router_id=session.router_id, catalog_version=session.catalog_version, level=session.level
-            )
+            router = report.routers.add(router_id=session.router_id, catalog_version=session.catalog_version)
+            router.level, router.is_slow = session.level, host.latency_watch.is_slow_route(session)
         # Until the catalog lists the child of a split, the parent's progress would be taken to cover the child too.
         silent = set[int]()
         for group_id, replica in host.replicas.items():

@@ -57,6 +57,11 @@ class LatencyWatch:
         """Whether another voter of one of this node's groups would be a clearly faster leader."""
         return self._node_id in self.latencies.slow.until
 
+    def is_slow_route(self, session: RouterSession) -> bool:
+        """Whether news from this router takes long to reach the other nodes through this one."""
+        fastest_s = min([link.high_s for link in self.latencies.links.values()], default=math.inf)
+        return self.is_slow or (session.round_trip is not None and session.round_trip.low_s > slow_above_s(fastest_s))
+
     def describe(self, status: NodeStatus, sessions: Iterable[RouterSession]) -> None:
         if (report := self.latencies.reports.get(self._node_id)) is not None:
             status.latencies.CopyFrom(report)

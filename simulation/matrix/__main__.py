@@ -18,7 +18,7 @@ from simulation.batch.kinds import MATRIX, PAIRS
 from simulation.batch.outcome import SeedOutcome
 from simulation.batch.pool import Pool
 from simulation.matrix.activities import ACTIVITIES
-from simulation.matrix.cases import Case, cases, pair_cases
+from simulation.matrix.cases import DAX, Case, cases, pair_cases
 from simulation.matrix.faults import FAULTS
 from simulation.matrix.run import run_case
 from simulation.matrix.tables import matrix_table, pairs_table, with_table
@@ -47,7 +47,7 @@ def _filters(case: Case) -> dict[str, str]:
 def main(arguments: list[str], page: Path = PAGE) -> int:
     """Run the selected cases, and return the exit status."""
     parser = argparse.ArgumentParser(prog="python -m simulation.matrix", description="Run faults against activities.")
-    parser.add_argument("--activity", choices=ACTIVITIES, help="run only this activity")
+    parser.add_argument("--activity", choices=(*ACTIVITIES, DAX), help="run only this activity")
     parser.add_argument("--pairs", action="store_true", help="inject two faults; join their filters with +")
     parser.add_argument("--fault", help=f"run only this fault: {', '.join(FAULTS)}")
     parser.add_argument("--victim", help="run only this victim, such as n1 or n1,n2")

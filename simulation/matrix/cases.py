@@ -12,9 +12,12 @@ from itertools import combinations, combinations_with_replacement, cycle, islice
 from typing import NamedTuple
 
 from simulation.base.knobs import ROUTERS, ZONES
+from simulation.matrix import dax
 from simulation.matrix.activities import ACTIVITIES, BOUND_S, Activity
 from simulation.matrix.faults import FAULTS, Fault, variants
 
+# The row in which the faults hit cache nodes.
+DAX = "dax"
 GAP_S_MAX = 2.0
 # Until a slow part is detected, requests complete in batches that can be two of its round trips apart.
 SLOW_GAP_S_MAX = 2.5
@@ -90,7 +93,7 @@ def cases(seed: int) -> list[Case]:
             runs = 6 if len(set(nodes).intersection(fault.victim)) > 1 and kind.is_zone and not fault.delay_ms else 1
             starts = (shift + number / len(faults) + run / runs for run in range(runs))
             found += [Case(name, (fault,), seed, int(100 * start) % 100) for start in starts]
-    return found
+    return found + [Case(DAX, (one,), seed, 0) for name in dax.FAULTS for one in variants(name, dax.victims(name))]
 
 
 def _covering(faults: list[Fault], rng: random.Random) -> list[Fault]:

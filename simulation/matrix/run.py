@@ -18,8 +18,9 @@ from simulation.base.trace import Trace
 from simulation.base.world import Violation, World
 from simulation.batch.outcome import SeedOutcome
 from simulation.liveness.view import ClusterSnapshot
+from simulation.matrix import dax
 from simulation.matrix.activities import ACTIVITIES, Activity
-from simulation.matrix.cases import GAP_S_MAX, Case, cases, pair_cases
+from simulation.matrix.cases import DAX, GAP_S_MAX, Case, cases, pair_cases
 from simulation.matrix.faults import Fault
 from simulation.matrix.probes import PROBE_INTERVAL_S, Probes
 from topology.status.problems import link_problems
@@ -34,6 +35,8 @@ _LOAD_S = 2.5
 _OBSERVED_S = 10.0
 # Requests are compared with their usual latency for this long.
 _COMPARED_S = 4.0
+# A table must become active within this time. Behind a slow link, a node gets the catalog with its next report.
+_CREATE_S = 1.0
 
 
 class _Run:
@@ -121,6 +124,7 @@ class _Run:
         probes.stop()
         if len(case.faults) == 1:
             probes.check_latencies(usual_s)
+            self.activity.workloads.complete({probes: probes.make_table("quick", ("k",))}, _CREATE_S, "create a table")
             # What a router has measured takes one more delay to reach a slow node.
             world.run_until(world.now + case.faults[0].delay_ms / 1000)
             self._check_status(case.faults[0])
@@ -177,6 +181,9 @@ def _without_faults(activity: str, seed: int) -> tuple[list[float], dict[str, fl
 
 def run_case(case: Case, trace: Trace | None = None) -> SeedOutcome:
     """Run one case. Until the fault begins, it repeats the run without a fault that found the activity's steps."""
+    if case.activity == DAX:
+        (fault,) = case.faults
+        return dax.run(fault.name, fault.victim, fault.delay_ms / 1000, case.seed, trace)
     violation = ""
     with seed_limits(ACTIVITIES[case.activity].knobs), captured_logs():
         steps, usual_s = _without_faults(case.activity, case.seed)
