@@ -1,7 +1,7 @@
 name: slow-disk
 about: >-
-  Every disk sync on one node takes up to 250 ms longer. The partitions that it leads become slow, but there must be no
-  elections.
+  Every disk sync on one node takes up to 250 ms longer. The partitions that it leads are slow until it has handed them
+  over, and no request may fail.
 seconds: 25
 workload:
   registers: {}
@@ -18,7 +18,6 @@ faults:
     at: 3
     for: 12
 expect:
-  # Every write waits for a disk sync on the leader.
+  # For about two seconds, every write waits for a disk sync on the leader.
   effects: {slow: {write_p99_ms: 100}}
-  elections: 0
   failed_requests: 0

@@ -311,6 +311,9 @@ class TableDaemon:
         if catalog is not None and catalog.version > report.catalog_version:
             reply.catalog.CopyFrom(catalog)
         if reply.accepted and (catalog is None or report.node_id not in catalog.former_nodes):
+            # A report that has crossed a slow link may have been sent before its node noticed that.
+            for router in report.routers if report.node_id in self._host.latency_watch.latencies.slow.until else ():
+                router.is_slow = True
             is_known = self._book.take(report, self._clock.monotonic())
             if not is_known and report.node_id != self._host.settings.node_id:
                 self._wake.set()

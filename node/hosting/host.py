@@ -353,8 +353,9 @@ class NodeHost:
             return
         self.hung_operation = "sync" if is_sync_hung else "read" if is_read_hung else None
         is_hung = self.hung_operation is not None
-        if overdue == "sync" and self.latency_watch.is_on:
-            # This node's vote would wait for the disk too, so only a voter that can do without it may take over.
+        if overdue == "sync" and (self.latency_watch.is_on or not is_hung):
+            # This node's vote would wait for the disk too, so only a voter that can do without it may take over. Until
+            # the cluster's level allows finding one, this node keeps leading unless the disk hangs.
             self.latency_watch.hand_over(now, syncs.watch.poll(now))
             overdue = None
         for group_id, replica in self.replicas.items():

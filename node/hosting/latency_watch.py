@@ -60,14 +60,15 @@ class LatencyWatch:
     def is_slow_route(self, session: RouterSession) -> bool:
         """Whether news from this router takes long to reach the other nodes through this one."""
         fastest_s = min([link.high_s for link in self.latencies.links.values()], default=math.inf)
-        return self.is_slow or (session.round_trip is not None and session.round_trip.low_s > slow_above_s(fastest_s))
+        span = session.round_trip
+        return self.is_slow or span.low_s > slow_above_s(fastest_s) or span.latest_s > SLOW_ANYWHERE_S
 
     def describe(self, status: NodeStatus, sessions: Iterable[RouterSession]) -> None:
         if (report := self.latencies.reports.get(self._node_id)) is not None:
             status.latencies.CopyFrom(report)
             status.slow_nodes.extend(sorted(self.latencies.slow.until))
             for session in sessions:
-                if session.round_trip is not None and not (session.is_outdated or session.via):
+                if session.round_trip.high_s and not (session.is_outdated or session.via):
                     status.latencies.round_trips[session.router_id].CopyFrom(session.round_trip)
 
     # ------------------------------------------------------------------ measuring

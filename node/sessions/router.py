@@ -79,7 +79,7 @@ class RouterSession:
         # The highest cluster level that the router supports (wire.levels).
         self.level = 0
         # The router's latest measurement of this stream.
-        self.round_trip: data_pb2.LatencySpan | None = None
+        self.round_trip = data_pb2.LatencySpan()
         self.in_flight = 0
         # How many gets and writes among them wait for a disk read. The router holds no batch back for those.
         self.waiting_for_disk = 0
@@ -257,7 +257,7 @@ class RouterSession:
 
     def pong(self, ping: data_pb2.Ping, lag_s: float) -> None:
         """Respond to a ping without a turn, which would end the node's quiescence."""
-        self.round_trip = ping.round_trip
+        self.round_trip.CopyFrom(ping.round_trip)
         self._frame.pong.sent_at, self._frame.pong.lag_s = ping.sent_at, lag_s
         if not self._is_dirty:
             self.wake()

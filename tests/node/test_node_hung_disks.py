@@ -1,20 +1,22 @@
-"""A node whose disk hangs or is very slow gives up its leaderships (docs/decisions/0044). In virtual time."""
+"""A node whose disk hangs or is slow gives up its leaderships (docs/decisions/0044 and 0047). In virtual time."""
 
 from __future__ import annotations
 
+import math
 from copy import copy
 from dataclasses import replace
-from itertools import count, pairwise
+from itertools import count, pairwise, permutations
 
 import pytest
 from indexing_support import increment, item, operation, put
 from test_node_disk_reads import FAST_S, KEYS, STREAM, SlowDisks, query
 
-from node.background.leaders import CHECK_INTERVAL_S, RETRY_S, LeaderDaemon
+from node.background.leaders import CHECK_INTERVAL_S, RETRY_S, SETTLED_S, LeaderDaemon
 from node.base.disk_watch import SLOW_FOR_S
+from runtime.latency import HOLD_S
 from wire import data_pb2
 from wire.data_pb2 import GET_EVENTUAL, GET_STRONG, OK, OVERLOADED, UNAVAILABLE
-from wire.levels import HUNG_DISKS_LEVEL
+from wire.levels import HUNG_DISKS_LEVEL, LEVEL
 
 pytestmark = pytest.mark.unit
 
@@ -47,21 +49,21 @@ def keep_transferring(process, daemon):
     process.later(CHECK_INTERVAL_S, lambda: keep_transferring(process, daemon))
 
 
-def allow_refusing_transfers(cluster):
+def allow_refusing_transfers(cluster, level=LEVEL):
     catalog = copy(cluster.catalog)
-    catalog.level = HUNG_DISKS_LEVEL
+    catalog.level = level
     catalog.version += 1
     cluster.publish(catalog)
     cluster.run(FAST_S)
 
 
-def with_preferred_leader():
+def with_preferred_leader(level=LEVEL):
     """Return fast disks, and nodes that transfer partition 1 back to its first leader whenever they can."""
     disks = SlowDisks(read_s=0.001)
     cluster, catalog = disks.cluster, disks.cluster.catalog
     del catalog.partitions[:]
     catalog.partitions.add(id=1, replicas=list(cluster.machines), preferred_leader=disks.leader.node_id)
-    allow_refusing_transfers(cluster)
+    allow_refusing_transfers(cluster, level)
     for process in map(cluster.process, cluster.machines):
         keep_transferring(process, LeaderDaemon(process.host, process.machine.clock, catalog, lambda _peer: True))
     return disks
@@ -89,8 +91,9 @@ def term_of(cluster):
 
 
 @pytest.mark.parametrize(("hang", "kind"), [(hang_reads, "read"), (hang_syncs, "sync")])
-def test_leader_with_a_hung_disk_is_replaced_in_a_single_election(hang, kind):
-    disks = with_preferred_leader()
+@pytest.mark.parametrize("level", [HUNG_DISKS_LEVEL, LEVEL])
+def test_leader_with_a_hung_disk_is_replaced_in_a_single_election(hang, kind, level):
+    disks = with_preferred_leader(level)
     term = term_of(disks.cluster)
     hang(disks.leader.machine)
     assert longest_outage_s(disks.cluster, 2.0) <= 1.4
@@ -118,14 +121,56 @@ def test_one_hung_read_on_an_idle_node_is_detected():
     assert not disks.leader.host.led_groups()
 
 
-@pytest.mark.parametrize(("slow_down", "hang"), [(slow_reads, hang_reads), (slow_syncs, hang_syncs)])
-def test_failover_from_a_hung_disk_is_fast_even_if_the_disk_was_slow_before(slow_down, hang):
+@pytest.mark.parametrize("level", [HUNG_DISKS_LEVEL, LEVEL])
+def test_leader_with_a_slow_disk_keeps_serving_if_its_followers_cannot_reach_each_other(level):
+    disks = with_preferred_leader(level)
+    cluster, term = disks.cluster, term_of(disks.cluster)
+    for link in permutations(disks.replica.group.members.other_voters):
+        cluster.network.cut(*link, math.inf)
+    cluster.run(3.0)
+    disks.leader.machine.slow_down_syncs(math.inf, 1.2)
+    longest_outage_s(cluster, 12.0)
+    assert disks.results(increment("hot"), after_s=2.5)[0].status == OK
+    # Below level 13, the first slow sync looks like a hang.
+    assert term_of(cluster) == term if level == LEVEL else term_of(cluster) <= term + 4
+
+
+def test_slow_leader_hands_over_and_takes_the_leadership_back_once_its_idle_disk_has_recovered():
     disks = with_preferred_leader()
-    slow_down(disks.leader.machine, 0.95)
+    cluster, slow, term = disks.cluster, disks.leader, term_of(disks.cluster)
+    slow.machine.slow_down_syncs(20.0, 0.1)
+    disks.results(increment("hot"), after_s=19.0)
+    assert (cluster.leader(1) is slow, term_of(cluster)) == (False, term + 1)
+    cluster.run(2.0 + HOLD_S + SETTLED_S + 1.0)
+    assert (cluster.leader(1), term_of(cluster)) == (slow, term + 2)
+    cluster.run(1.0)
+    assert all(machine.process.host.quiescence.is_on for machine in cluster.machines.values())
+
+
+def test_one_slow_sync_causes_no_hand_over():
+    disks = with_preferred_leader()
+    term = term_of(disks.cluster)
+    disks.leader.machine.slow_down_syncs(0.1, 0.8)
+    disks.results(increment("hot"), after_s=10.0)
+    assert term_of(disks.cluster) == term
+
+
+def test_disk_that_is_slow_half_of_the_time_does_not_make_the_leadership_flap():
+    disks = with_preferred_leader()
+    term = term_of(disks.cluster)
+    for _ in range(5):
+        disks.leader.machine.slow_down_syncs(2.5, 0.1)
+        longest_outage_s(disks.cluster, 5.0)
+    assert term_of(disks.cluster) == term + 1
+
+
+def test_failover_from_a_hung_disk_is_fast_even_if_its_reads_were_slow_before():
+    disks = with_preferred_leader()
+    slow_reads(disks.leader.machine, 0.95)
     longest_outage_s(disks.cluster, 4.0)
     disks.cluster.run(3.0)
     assert disks.cluster.leader(1) is disks.leader
-    hang(disks.leader.machine)
+    hang_reads(disks.leader.machine)
     assert longest_outage_s(disks.cluster, 2.4) <= 1.4
 
 
@@ -196,7 +241,7 @@ def test_gradually_slowing_disks_do_not_cause_endless_leader_elections(slow_down
             slow_down(machine, seconds)
         longest_outage_s(disks.cluster, 6.0)
         terms.append(term_of(disks.cluster) - first_term)
-    assert terms[0] == 0
+    assert terms[0] == (slow_down is slow_syncs and slow_nodes == 1)
     assert terms[2] == terms[-1] <= (3 if slow_nodes == 1 else SLOW_DISKS_TERMS_MAX)
 
 

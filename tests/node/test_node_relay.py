@@ -175,6 +175,6 @@ def test_status_reports_each_broken_network_link_once():
         NodeStatus(node_id="n2", detours={"n1": "n3"}),
     ]
     assert [problem.text for problem in link_problems(statuses)] == [
-        "the link between n1 and n2 is down: requests pass through n3",
-        "the link between n1 and r1 is down: requests pass through n3",
+        "the link between n1 and n2 is down or slow: requests pass through n3",
+        "the link between n1 and r1 is down or slow: requests pass through n3",
     ]

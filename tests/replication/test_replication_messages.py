@@ -166,6 +166,8 @@ def test_wire_format_numbers_of_message_types_do_not_change() -> None:
         "CHILD_FOUND": 46,
         "CHILD_MISSING": 47,
         "DIVERGED": 48,
+        "PING": 49,
+        "PONG": 50,
     }
 
 

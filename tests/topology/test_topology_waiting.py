@@ -88,12 +88,15 @@ def test_move_is_not_reported_while_a_successor_of_its_leader_can_be_elected(cut
     assert joint_move_lines(cut=cut) == []
 
 
-def test_status_reports_a_leadership_transfer_blocked_by_a_slow_disk() -> None:
+def test_status_reports_a_leadership_transfer_blocked_by_a_slow_disk_or_node() -> None:
     layout = moving_to_n4()
     statuses = statuses_of(layout)
     layout.partitions[1].preferred_leader = "n4"
     statuses["n4"].has_slow_disk = True
     assert lines(layout, statuses) == ["the hand-over of partition 1 cannot finish while node n4 has a slow disk"]
+    statuses["n4"].has_slow_disk = False
+    statuses["n4"].slow_nodes.append("n4")
+    assert lines(layout, statuses) == ["the hand-over of partition 1 cannot finish while node n4 is slow"]
 
 
 def test_status_reports_a_partition_move_blocked_by_the_destination_disk() -> None:
