@@ -18,7 +18,7 @@ from router.operations.change_table import TableChange
 from router.operations.tables import find_any
 from runtime.json_type import Json
 from services.archive.chain import Chain, end_of_ms
-from services.backups.start_recording import begin_recording, new_recording, recording_name
+from services.backups.start_recording import begin_recording, new_recording, recording_name, until_open
 from services.jobs.cluster import Cluster, Handler
 from services.jobs.table import Job
 from topology.base.job_kinds import RECOVERY
@@ -121,6 +121,8 @@ async def describe_continuous_backups(cluster: Cluster, call: Call, request: Jso
     table = find_table(cluster, call, request["TableName"])
     recovery: Json = {"PointInTimeRecoveryStatus": "DISABLED"}
     if has_recovery(table):
+        # Another request may be enabling recovery right now.
+        await until_open(cluster, Job(RECOVERY, table.settings[SETTING]["Id"], {}))
         window = await window_of(cluster, table)
         recovery = {
             "PointInTimeRecoveryStatus": "ENABLED",

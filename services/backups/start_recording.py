@@ -51,6 +51,10 @@ def is_opening(cluster: Cluster, job: Job) -> bool:
     return stream is not None and stream.state == catalog_pb2.STREAM_ENABLING
 
 
+async def until_open(cluster: Cluster, job: Job) -> None:
+    await cluster.wait_for(lambda: not is_opening(cluster, job), OPENING_MS_MAX)
+
+
 async def begin_recording(cluster: Cluster, table: TableInfo, job: Job, plan: ChangePlanner) -> None:
     """Change the table as `plan` says. If that starts a recording for `job`, wait until all partitions record."""
     await cluster.jobs.create()
@@ -59,4 +63,4 @@ async def begin_recording(cluster: Cluster, table: TableInfo, job: Job, plan: Ch
         # The recording already exists. Returning an error would make the client retry and create a second one.
         with suppress(DynamoError):
             await cluster.jobs.put(job)
-        await cluster.wait_for(lambda: not is_opening(cluster, job), OPENING_MS_MAX)
+        await until_open(cluster, job)

@@ -137,7 +137,8 @@ class _Run:
         link = f"the link between {min(first, last)} and {max(first, last)} is"
         place = f"AZ {ZONES[first]}" if len(fault.victim) > 1 else f"node {first}"
         part = link if fault.kind.is_link else f"the {'disk' if fault.name == 'disk-slow' else 'network'} of {place} is"
-        if not found or not all(subject.startswith(part) for subject in found):
+        is_unused = fault.name == "disk-slow" and self.cluster.machines[first].stalled_until < 0
+        if not (found or is_unused) or not all(subject.startswith(part) for subject in found):
             raise self.world.violation(f"the status should say that {part} slow, but says {found}")
 
     def _pending(self, faults: Sequence[Fault]) -> str:

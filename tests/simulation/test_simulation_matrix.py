@@ -56,6 +56,9 @@ def test_backfills_and_transactions_complete_under_a_single_fault(sample: Case) 
         case("items", "router-link-slow", "r1", "n2", delay_ms=50),
         pytest.param(case("items", "link-slow", "n1", "n2", delay_ms=50), marks=pytest.mark.slow),
         pytest.param(case("items", "node-slow", "n2", delay_ms=5000), marks=pytest.mark.slow),
+        # Two clients enable recovery at once after the catalog's failover.
+        pytest.param(case("backups", "az-slow", "n3", delay_ms=5000), marks=pytest.mark.slow),
+        pytest.param(case("vector-index", "az-slow", "n1", "r1", start=73, delay_ms=5000), marks=pytest.mark.slow),
         pytest.param(case(DAX, "link-cut", "d1", "d2"), marks=pytest.mark.slow),
     ],
     ids=name_of,

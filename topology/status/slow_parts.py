@@ -24,7 +24,7 @@ def slow_problems(nodes: Sequence[NodeStatus]) -> Iterator[Problem]:
     links = {Link((node.node_id, other)): span for node in nodes for other, span in node.latencies.round_trips.items()}
     slow = _slow(links)
     zones = {node.node_id: node.az for node in nodes}
-    for side in _slow_sides(links, slow):
+    for side in _slow_sides(links, slow, zones):
         seconds = min(slow[link] for link in links if len(link & side) == 1)
         yield Problem(
             "slow network", f"the network of {_name(side, zones)} is slow", f"a round trip takes {_ms(seconds)}"
@@ -42,15 +42,16 @@ def _slow(spans: Mapping[Part, LatencySpan]) -> dict[Part, float]:
     return {part: span.low_s for part, span in spans.items() if span.low_s > limit_s}
 
 
-def _slow_sides(links: Collection[Link], slow: Collection[Link]) -> list[frozenset[str]]:
-    """Return the sets of processes that have only slow links to a larger set."""
+def _slow_sides(links: Collection[Link], slow: Collection[Link], zones: Mapping[str, str]) -> list[frozenset[str]]:
+    """Return the sets of processes that have only slow links to a set with more AZs, or else more processes."""
     sides = {name: frozenset((name,)) for link in links for name in link}
     for link in (link for link in links if link not in slow):
         joined = frozenset().union(*(sides[name] for name in link))
         sides.update(dict.fromkeys(joined, joined))
-    largest = max(sides.values(), key=len, default=frozenset())
+    sizes = {side: (len({zones[name] for name in side if name in zones}), len(side)) for side in sides.values()}
+    largest = max(sizes, key=sizes.__getitem__, default=frozenset())
     is_linked = {sides[name] for link in slow if link & largest for name in link}
-    return sorted((side for side in is_linked if len(side) < len(largest)), key=sorted)
+    return sorted((side for side in is_linked if sizes[side] < sizes[largest]), key=sorted)
 
 
 def _name(side: frozenset[str], zones: Mapping[str, str]) -> str:
