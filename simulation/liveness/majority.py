@@ -10,7 +10,6 @@ import random
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from functools import partial
-from itertools import permutations
 
 from replication.membership import Membership
 from simulation.cluster.assembly import Cluster
@@ -134,8 +133,9 @@ def keep_faulty(cluster: Cluster, machine: Machine, rng: random.Random) -> None:
         )
         if is_disk:
             machine.slow_down_syncs(math.inf, delay_s)
-        for link in () if is_disk else (link for peer in peers for link in permutations((machine.node_id, peer))):
-            cluster.network.slow(*link, math.inf, delay_s)
+        for peer in () if is_disk else peers:
+            cluster.network.slow(machine.node_id, peer, math.inf, delay_s)
+            cluster.network.slow(peer, machine.node_id, math.inf, delay_s)
     else:
         for peer in peers:
             links = cluster.pipes if peer in cluster.routers else cluster.network

@@ -44,7 +44,9 @@ class Probes(Probe):
         quarters, table = (0, 1, 2) if activity.knobs.splits else (0, 2), {"TableName": self.name}
         keys = {quarter: _key_in(quarter, "p") for quarter in quarters}
         # The probes that are sent in every round, and those that take turns until latencies are compared.
-        self._always = {f"PutItem {number}": table | {"Item": key} for number, key in keys.items()}
+        self._always: dict[str, dict[str, Any]] = {
+            f"PutItem {number}": table | {"Item": key} for number, key in keys.items()
+        }
         self._always |= {
             f"GetItem {number}": table | {"Key": key, "ConsistentRead": True} for number, key in keys.items()
         }
@@ -96,7 +98,7 @@ class Probes(Probe):
 
     def usual_s(self) -> dict[str, float]:
         """Return the median latency of each probe."""
-        by_name = defaultdict(list)
+        by_name: dict[str, list[float]] = defaultdict(list)
         for (name, _), samples in self._latencies_s.items():
             by_name[name] += [seconds for _, seconds in samples]
         return {name: median_low(seconds) for name, seconds in by_name.items()}

@@ -123,11 +123,15 @@ class _Run:
         world.run_until(world.now + _COMPARED_S)
         probes.stop()
         if len(case.faults) == 1:
+            (fault,) = case.faults
+            # A disk to which nothing is written is not measured.
+            is_unused = fault.name == "disk-slow" and self.cluster.machines[fault.victim[0]].stalled_until < 0
             probes.check_latencies(usual_s)
             self.activity.workloads.complete({probes: probes.make_table("quick", ("k",))}, _CREATE_S, "create a table")
             # What a router has measured takes one more delay to reach a slow node.
-            world.run_until(world.now + case.faults[0].delay_ms / 1000)
-            self._check_status(case.faults[0])
+            world.run_until(world.now + fault.delay_ms / 1000)
+            if not is_unused:
+                self._check_status(fault)
 
     def _check_status(self, fault: Fault) -> None:
         running = (machine.process for machine in self.cluster.machines.values())
@@ -137,8 +141,7 @@ class _Run:
         link = f"the link between {min(first, last)} and {max(first, last)} is"
         place = f"AZ {ZONES[first]}" if len(fault.victim) > 1 else f"node {first}"
         part = link if fault.kind.is_link else f"the {'disk' if fault.name == 'disk-slow' else 'network'} of {place} is"
-        is_unused = fault.name == "disk-slow" and self.cluster.machines[first].stalled_until < 0
-        if not (found or is_unused) or not all(subject.startswith(part) for subject in found):
+        if not found or not all(subject.startswith(part) for subject in found):
             raise self.world.violation(f"the status should say that {part} slow, but says {found}")
 
     def _pending(self, faults: Sequence[Fault]) -> str:
