@@ -77,7 +77,9 @@ class Latencies:
         """
         quorum_s = self.quorum_s(node, quorums, latest)
         report = self.reports.get(node)
-        return 0.0 if report is None or quorum_s == math.inf else 2 * (self._sync_s(node, report, latest) + quorum_s)
+        if report is None or quorum_s == math.inf:
+            return 0.0
+        return 2 * min(self._sync_s(node, report, latest) + quorum_s, ROUND_TRIP_S_MAX)
 
     def round_trip_s(self, peers: Iterable[str]) -> float:
         """Return the longest of the latest round trips to these peers."""

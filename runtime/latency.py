@@ -16,7 +16,7 @@ SAMPLES: Final = 5
 MARGIN_S: Final = 0.02
 # A sync or a round trip that always takes longer is slow even if there is no faster one to compare with.
 SLOW_ANYWHERE_S: Final = 0.25
-# A slow part is trusted again after this long without a slow sample.
+# A slow part is trusted again after this long without two slow samples in a row.
 HOLD_S: Final = 5.0
 
 
@@ -30,7 +30,9 @@ class Latency:
 
     def __init__(self) -> None:
         self._samples = deque([0.0] * SAMPLES, maxlen=SAMPLES)
-        # The shortest, the longest and the latest sample.
+        self._with_lag = self._samples.copy()
+        # The shortest, the longest and the latest sample. The longest includes the lag, or a busy process would seem
+        # faster than the others.
         self.low_s = self.high_s = self.latest_s = 0.0
         self.completed_s = 0.0
         self._is_sampled = True
@@ -48,11 +50,13 @@ class Latency:
         if self._is_sampled and self._waiting_since is None:
             return
         waited_s = 0.0 if self._waiting_since is None else now - self._waiting_since
+        seconds, self._is_sampled = max(self.completed_s, waited_s), True
         # A message waits for an event loop twice, to be read and to be sent.
-        self.latest_s, self._is_sampled = max(0.0, max(self.completed_s, waited_s) - 2 * lag_s), True
+        self.latest_s = max(0.0, seconds - 2 * lag_s)
         self._samples.append(self.latest_s)
+        self._with_lag.append(seconds)
         # A part that completes nothing is down rather than slow, so waiting alone does not raise `low_s`.
-        self.low_s, self.high_s = min(*self._samples, self.completed_s), max(self._samples)
+        self.low_s, self.high_s = min(*self._samples, self.completed_s), max(self._with_lag)
 
 
 class LoopLag:
@@ -76,11 +80,17 @@ class SlowParts:
     def __init__(self) -> None:
         # By name, when each stops counting as slow.
         self.until: dict[str, float] = {}
+        # The parts whose sample exceeded its limit in this interval, and in the previous one.
+        self._exceeded: set[str] = set()
+        self._exceeded_before: set[str] = set()
+
+    def next_interval(self, now: float) -> None:
+        self.until = {name: until for name, until in self.until.items() if until > now}
+        self._exceeded_before, self._exceeded = self._exceeded, set()
 
     def compare(self, name: str, low_s: float, latest_s: float, limit_s: float, now: float) -> None:
-        """A part becomes slow when all its samples exceed `limit_s`, and stays slow while any new sample does."""
-        if (latest_s if name in self.until else low_s) > limit_s:
-            self.until[name] = now + HOLD_S
-
-    def expire(self, now: float) -> None:
-        self.until = {name: until for name, until in self.until.items() if until > now}
+        """A part becomes slow when all its samples exceed `limit_s`, and stays slow if two in a row do."""
+        if latest_s > limit_s:
+            self._exceeded.add(name)
+            if low_s > limit_s or (name in self.until and name in self._exceeded_before):
+                self.until[name] = now + HOLD_S

@@ -605,7 +605,7 @@ class Ping(_message.Message):
     def __init__(self, sent_at: _Optional[float] = ..., round_trip: _Optional[_Union[LatencySpan, _Mapping]] = ..., lag_s: _Optional[float] = ...) -> None: ...
 
 class LatencyReport(_message.Message):
-    __slots__ = ("round_trips", "syncs", "lag_s", "has_slow_reads")
+    __slots__ = ("round_trips", "syncs", "lag_s", "has_slow_reads", "is_slow_leader")
     class RoundTripsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -624,11 +624,13 @@ class LatencyReport(_message.Message):
     SYNCS_FIELD_NUMBER: _ClassVar[int]
     LAG_S_FIELD_NUMBER: _ClassVar[int]
     HAS_SLOW_READS_FIELD_NUMBER: _ClassVar[int]
+    IS_SLOW_LEADER_FIELD_NUMBER: _ClassVar[int]
     round_trips: _containers.MessageMap[str, LatencySpan]
     syncs: _containers.MessageMap[str, LatencySpan]
     lag_s: float
     has_slow_reads: bool
-    def __init__(self, round_trips: _Optional[_Mapping[str, LatencySpan]] = ..., syncs: _Optional[_Mapping[str, LatencySpan]] = ..., lag_s: _Optional[float] = ..., has_slow_reads: bool = ...) -> None: ...
+    is_slow_leader: bool
+    def __init__(self, round_trips: _Optional[_Mapping[str, LatencySpan]] = ..., syncs: _Optional[_Mapping[str, LatencySpan]] = ..., lag_s: _Optional[float] = ..., has_slow_reads: bool = ..., is_slow_leader: bool = ...) -> None: ...
 
 class IndexUnits(_message.Message):
     __slots__ = ("index_id", "units", "ring_hash", "key_json", "vector_bytes")

@@ -103,6 +103,7 @@ class Election:
             self._replica = None
         if replica.is_leader_slow and (current := await self._read_quickly()) and current.epoch == record.epoch:
             await self._take_over(current)
+            return False
         return had_lease or self._route != route
 
     async def _watch(self, replica: Replica, record: Record, route: str) -> None:

@@ -25,7 +25,7 @@ from dynamo.errors import DynamoError
 from services.jobs.waiting import take_signal, wait_for_event
 from wire.dax_pb2 import DaxGrant, DaxHello, DaxMessage, DaxPing, DaxWelcome
 
-# How often a leader that lacks some nodes rewrites the record. They wait longer than this before they take over.
+# How often a leader that lacks some nodes rewrites the record. Their probes take longer than this to time out.
 REWRITE_S: Final = 0.4
 
 

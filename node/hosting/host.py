@@ -116,7 +116,7 @@ class NodeHost:
         self.sessions = self._routers.sessions
         turns = Turns(parts, self.replicas, self._routers, links, loop, metrics, self.message_arrived, stop_process)
         self._turns, self.manager, self.quiescence = turns, turns.manager, turns.quiescence
-        self.latency_watch = LatencyWatch(parts, self.replicas, turns, links)
+        self.latency_watch = LatencyWatch(parts, self.replicas, turns, links, self.space)
         self.manager.births.on_pause = metrics.split_pause_seconds.observe
         self.diverged = DivergedReplicas(self.replicas, keep_copy, self._read_in_thread, self._replace_replica)
         # These are called for every message, append or response, so they are bound directly instead of wrapped.

@@ -10,13 +10,14 @@ import math
 from collections.abc import Iterable
 from typing import Final
 
+from node.base.disk_space import DiskSpace
 from node.base.interfaces import Links
+from node.hosting.load_detector import LoadDetector
 from node.hosting.replica_registry import NodeParts, Replicas
 from node.hosting.turn_scheduler import Turns
 from node.sessions.router import RouterSession
 from replication.batching.heartbeats import ALL_GROUPS
 from replication.latencies import high, latest, low, span_of
-from replication.membership import Membership
 from replication.messages import Kind, Message
 from replication.raft.replica import RaftReplica
 from runtime.latency import SLOW_ANYWHERE_S, Latency, LoopLag, slow_above_s
@@ -32,7 +33,7 @@ _REPORT_INTERVALS: Final = 3
 
 
 class LatencyWatch:
-    def __init__(self, parts: NodeParts, replicas: Replicas, turns: Turns, links: Links) -> None:
+    def __init__(self, parts: NodeParts, replicas: Replicas, turns: Turns, links: Links, space: DiskSpace) -> None:
         self.latencies = parts.latencies
         self.lag = LoopLag()
         self._node_id = parts.settings.node_id
@@ -42,11 +43,13 @@ class LatencyWatch:
         self._replicas = replicas
         self._turns = turns
         self._links = links
+        self._space = space
         self._reported_at: dict[str, float] = {}
         self._timer_due_at = math.inf
         self._next_ping_at = 0.0
         # Since when every sample has shown that another voter is clearly faster.
         self._behind_since = math.inf
+        self._load = LoadDetector(self._interval_s)
 
     @property
     def is_on(self) -> bool:
@@ -98,15 +101,22 @@ class LatencyWatch:
             self._links.send(peer, ALL_GROUPS, ping)
         self.lag.next_interval()
         self._compare(now)
+        others = (one for node_id, one in self.latencies.reports.items() if node_id != self._node_id)
+        self._load.update(
+            self._replicas.groups, now, is_slow=self.is_slow, is_other_slow=any(one.is_slow_leader for one in others)
+        )
         self.hand_over(now)
         # An idle disk would keep its last sample forever. The healthy disks are probed too, for a fair comparison.
         syncs_s = [span.latest_s for span in report.syncs.values()]
-        if max(syncs_s) > min(slow_above_s(min(syncs_s)), SLOW_ANYWHERE_S) and self._turns.syncs.try_probe(now):
+        is_any_slow = max(syncs_s) > min(slow_above_s(min(syncs_s)), SLOW_ANYWHERE_S)
+        if is_any_slow and not self._space.shortage() and self._turns.syncs.try_probe(now):
             self._turns.kick()
 
     def _sample(self, now: float) -> LatencyReport:
         reports, lag_s, disk = self.latencies.reports, self.lag.seconds, self._turns.syncs.latency
         report = reports[self._node_id] = LatencyReport(lag_s=lag_s, has_slow_reads=self._reads.is_slow(now))
+        is_leading = any(group.is_leader for group in self._replicas.groups.values())
+        report.is_slow_leader = is_leading and self._behind_since < now
         disk.sample(now, lag_s)
         report.syncs[self._node_id].CopyFrom(span_of(disk))
         for peer, reported_at in list(self._reported_at.items()):
@@ -124,7 +134,7 @@ class LatencyWatch:
     def _compare(self, now: float) -> None:
         """Decide whether this node is a slow leader, and which of its peers are slow followers."""
         latencies, own, slow = self.latencies, self._node_id, self.latencies.slow
-        slow.expire(now)
+        slow.next_interval(now)
         behind_since, self._behind_since = min(self._behind_since, now), math.inf
         groups = {group.membership.at(0): group for group in self._replicas.groups.values() if group.members.is_voter}
         for group in groups.values():
@@ -132,7 +142,7 @@ class LatencyWatch:
             low_s, latest_s = latencies.commit_s(own, quorums, low), latencies.commit_s(own, quorums, latest)
             if low_s == math.inf:
                 continue
-            limit_s = slow_above_s(min(self._other_leaders(group.membership).values(), default=math.inf))
+            limit_s = slow_above_s(min(self._other_leaders(group).values(), default=math.inf))
             slow.compare(own, low_s, latest_s, limit_s, now)
             if latest_s > limit_s:
                 self._behind_since = behind_since
@@ -142,14 +152,20 @@ class LatencyWatch:
                 low_s, latest_s = latencies.follow_s(own, peer, low), latencies.follow_s(own, peer, latest)
                 slow.compare(peer, low_s, latest_s, limit_s, now)
 
-    def _other_leaders(self, membership: Membership) -> dict[str, float]:
+    def _other_leaders(self, group: RaftReplica) -> dict[str, float]:
         """Return the longest recent commit time that each of the other voters would have had as the leader."""
-        others = (voter for voter in membership.voters if voter != self._node_id)
-        return {voter: self.latencies.commit_s(voter, membership.quorums_with(voter), high) for voter in others}
+        seconds = {}
+        for voter in group.members.other_voters:
+            # A replica that is being rebuilt cannot vote.
+            quorums = [
+                one for one in group.membership.quorums_with(voter) if not any(map(group.is_peer_rebuilding, one))
+            ]
+            seconds[voter] = self.latencies.commit_s(voter, quorums, high)
+        return seconds
 
     def hand_over(self, now: float, overdue_sync_s: float = 0.0) -> None:
         """Transfer each leadership for which there is a clearly faster voter. An overdue sync needs no more samples."""
-        if not (self.is_slow or overdue_sync_s):
+        if not (overdue_sync_s or (self.is_slow and not self._load.is_the_cause)):
             return
         for group_id, replica in self._replicas.items():
             target = self._faster_voter(replica.group, now, overdue_sync_s) if replica.group.is_leader else None
@@ -160,7 +176,7 @@ class LatencyWatch:
     def _faster_voter(self, group: RaftReplica, now: float, overdue_sync_s: float) -> str | None:
         own_s = self.latencies.commit_s(self._node_id, group.members.quorums, low)
         own_s = max(0.0 if own_s == math.inf else own_s, overdue_sync_s)
-        seconds, reports = self._other_leaders(group.membership), self.latencies.reports
+        seconds, reports = self._other_leaders(group), self.latencies.reports
         faster = [
             voter
             for voter in group.members.transfer_candidates

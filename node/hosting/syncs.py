@@ -22,6 +22,7 @@ from runtime.latency import Latency
 
 # The process stops if a sync takes longer than this.
 SYNC_STUCK_S: Final = 30.0
+_PROBE_PAUSE_S_MAX: Final = 5.0
 _UNUSED_KEY: Final = b"disk-probe"
 
 # A message that waits for a sync: (target node, group id, message).
@@ -113,7 +114,7 @@ class Syncs:
 
     def try_probe(self, now: float) -> bool:
         """Request a sync that only measures the disk, if it has been idle for long enough. The caller starts a turn."""
-        if self.durability.must_hold or now - self._ended_at < 2 * self.latency.completed_s:
+        if self.durability.must_hold or now - self._ended_at < min(2 * self.latency.completed_s, _PROBE_PAUSE_S_MAX):
             return False
         # Without a write, a sync would have nothing to do.
         self._store.delete(Family.META, _UNUSED_KEY)

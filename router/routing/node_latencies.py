@@ -28,7 +28,7 @@ class NodeLatencies:
             link.sample(now_s, self._lag.seconds + self._node_lags_s[node_id])
             link.started(now_s)
         self._lag.next_interval()
-        self._slow.expire(now_s)
+        self._slow.next_interval(now_s)
         limit_s = slow_above_s(min([link.high_s for link in self._links.values()], default=0.0))
         for node_id, link in self._links.items():
             self._slow.compare(node_id, link.low_s, link.latest_s, limit_s, now_s)

@@ -14,6 +14,7 @@ from node.base.disk_watch import SLOW_FOR_S
 from node.hosting.syncs import SYNC_STUCK_S
 from node.machine.state import PartitionState
 from replication.raft.replica import RaftReplica
+from runtime.latency import HOLD_S
 from services.jobs.table import Job, _job
 from simulation.cluster.process import Machine, Process
 from simulation.network.peers import HELLO_TIMEOUT_S
@@ -27,6 +28,9 @@ from wire import catalog_pb2 as pb
 
 if TYPE_CHECKING:
     from simulation.cluster.assembly import Cluster
+
+# Time to probe an idle disk, to report the result, and to trust the node again.
+_RECOVERY_S = 3 * HOLD_S
 
 
 class ClusterSnapshot:
@@ -88,8 +92,9 @@ class ClusterSnapshot:
         # A part counts as slow for a while after its fault has ended, which delays only the return of leaderships.
         if wait.reason == SLOW_DISK and self.now < self.cluster.machines[wait.node].stalled_until + SLOW_FOR_S:
             return True
-        if wait.reason == SLOW and self.now < self.cluster.slowed_until + SLOW_FOR_S:
-            return True
+        if wait.reason == SLOW:
+            slowed_until = max(self.cluster.network.slowed_until, self.cluster.machines[wait.node].stalled_until)
+            return self.now < slowed_until + _RECOVERY_S * self.cluster.knobs.pace or self._has_failed(wait.node)
         return wait.reason.startswith(NO_REPLACEMENT) or self._has_failed(wait.node)
 
     def _waiting_jobs(self, responding: Iterable[str]) -> list[WaitingJob]:

@@ -98,7 +98,7 @@ class _Run:
         for number, fault in enumerate(case.faults):
             world.run_until(start_s := start_s + number * case.apart_s)
             fault.inject(self.cluster)
-            probes.may_fail = len(case.faults) > 1
+            probes.may_fail = number > 0
         world.run_until(start_s + _LOAD_S)
         self._stop_writers()
         world.run_until(start_s + _OBSERVED_S)

@@ -40,6 +40,7 @@ RESENT_MESSAGES_MAX = 12
 
 class Stream:
     __slots__ = (
+        "busy_until",
         "delivered",
         "directories",
         "epoch",
@@ -68,7 +69,7 @@ class Stream:
         self.delivered = 0
         # Set when the stream breaks: messages with this number or a higher one are lost.
         self.lost_from = -1
-        self.last_arrival = 0.0
+        self.busy_until = self.last_arrival = 0.0
         self.stalled: list[tuple[int, bytes]] = []
         self.recent: deque[bytes] = deque(maxlen=RESENT_MESSAGES_MAX)
 
@@ -78,6 +79,8 @@ class Network:
         self._world = world
         self._checks = checks
         self._latency_s = latency_s
+        # The bandwidth of each stream.
+        self.bytes_per_s = math.inf
         self._resend_probability = resend_probability
         # (source, target) -> the sending process and the last messages of its broken stream.
         self._unconfirmed: dict[tuple[str, str], tuple[Process, list[bytes]]] = {}
@@ -255,7 +258,8 @@ class Network:
         number = stream.sent
         stream.sent += 1
         stream.recent.append(data)
-        arrival = self._world.now + self._latency(stream.source.node_id, stream.target.node_id)
+        stream.busy_until = max(stream.busy_until, self._world.now) + len(data) / self.bytes_per_s
+        arrival = stream.busy_until + self._latency(stream.source.node_id, stream.target.node_id)
         stream.last_arrival = arrival = max(arrival, stream.last_arrival + 1e-7)
         self._world.at(arrival - self._world.now, lambda: self._arrive(stream, number, data))
 

@@ -147,6 +147,47 @@ def test_slow_leader_hands_over_and_takes_the_leadership_back_once_its_idle_disk
     assert all(machine.process.host.quiescence.is_on for machine in cluster.machines.values())
 
 
+def test_leadership_stays_put_once_saturated_links_have_followed_it():
+    disks = with_preferred_leader()
+    cluster, term = disks.cluster, term_of(disks.cluster)
+    cluster.network.bytes_per_s = 100_000
+    routers = {node_id: cluster.fake_router(cluster.process(node_id)) for node_id in cluster.machines}
+    for _ in range(250):
+        for node_id, router in routers.items():
+            if cluster.process(node_id).host.group(1).is_leader:
+                waiting = cluster.process(node_id).host.replicas[1].in_flight
+                router.submit(*[put(item(f"new{next(_numbers)}", v="x" * 5000)) for _ in range(min(3, 10 - waiting))])
+        cluster.run(0.1)
+    assert (cluster.leader(1), term_of(cluster)) == (disks.leader, term + 2)
+
+
+def test_slow_leader_does_not_hand_over_to_a_majority_with_a_replica_that_is_being_rebuilt():
+    disks = with_preferred_leader()
+    cluster, term = disks.cluster, term_of(disks.cluster)
+    disks.leader.machine.slow_down_syncs(math.inf, 1.2)
+    cluster.follower(1).machine.lose_disk(restart_after_s=0.01)
+    cluster.run(0.1)
+    cluster.publish(cluster.catalog)
+    rebuilding = disks.replica.group.members.other_voters
+    cluster.run(0.9)
+    disks.router.submit(increment("hot"))
+    while any(map(disks.replica.group.is_peer_rebuilding, rebuilding)):
+        cluster.run(0.05)
+    assert term_of(cluster) == term
+
+
+def test_idle_node_with_a_full_disk_is_not_stopped_by_a_probe():
+    disks = with_preferred_leader()
+    disks.leader.machine.slow_down_syncs(math.inf, 0.05)
+    disks.results(increment("hot"), after_s=4.0)
+    full = disks.leader.machine
+    full.free_bytes = 0
+    disks.cluster.run(1.0)
+    full.store.is_full = True
+    disks.cluster.run(3.0)
+    assert full.crashes == 0
+
+
 def test_one_slow_sync_causes_no_hand_over():
     disks = with_preferred_leader()
     term = term_of(disks.cluster)

@@ -25,8 +25,9 @@ def test_shortest_sample_rises_only_when_all_recent_samples_are_slow():
     assert sampled(0.001, *[0.5] * SAMPLES).low_s == 0.5
 
 
-def test_time_spent_in_a_busy_event_loop_is_not_latency():
-    assert sampled(*[0.2] * SAMPLES, lag_s=0.1).high_s == 0.0
+def test_busy_event_loop_makes_a_part_neither_slow_nor_a_fast_alternative():
+    latency = sampled(*[0.2] * SAMPLES, lag_s=0.1)
+    assert (latency.low_s, latency.high_s) == (0.0, 0.2)
 
 
 def test_idle_part_gets_no_new_samples():
@@ -53,12 +54,15 @@ def test_lag_is_remembered_for_one_more_interval():
     assert seen_s == [0.3, 0.3, 0.0]
 
 
-def test_one_slow_sample_keeps_a_slow_part_slow_but_does_not_make_a_healthy_one_slow():
+@pytest.mark.parametrize(
+    ("was_slow", "samples_s", "is_slow"),
+    [(True, [0.001, 0.5, 0.5], True), (True, [0.001, 0.5, 0.001, 0.5], False), (False, [0.001, 0.5, 0.5], False)],
+)
+def test_two_slow_samples_in_a_row_keep_a_part_slow_but_do_not_make_it_slow(was_slow, samples_s, is_slow):
     parts = SlowParts()
-    parts.compare("slow", low_s=0.5, latest_s=0.5, limit_s=0.02, now=0.0)
-    for name in ("slow", "healthy"):
-        parts.compare(name, low_s=0.001, latest_s=0.5, limit_s=0.02, now=4.0)
-    parts.expire(now=HOLD_S + 1.0)
-    assert list(parts.until) == ["slow"]
-    parts.expire(now=HOLD_S + 4.0)
-    assert not parts.until
+    parts.compare("link", low_s=0.5 if was_slow else 0.001, latest_s=0.5, limit_s=0.02, now=0.0)
+    for second, latest_s in enumerate(samples_s, start=1):
+        parts.next_interval(now=second)
+        parts.compare("link", low_s=0.001, latest_s=latest_s, limit_s=0.02, now=second)
+    parts.next_interval(now=HOLD_S + 1.0)
+    assert ("link" in parts.until) == is_slow

@@ -1,0 +1,39 @@
+"""Detects that a leader is slow because of its load, which a hand-over would only move to another node. Pure."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from typing import Final
+
+from replication.raft.replica import RaftReplica
+
+# Both times are in intervals between pings.
+_AFTER_TAKEOVER: Final = 35
+_AFTER_OTHER_LEADER: Final = 100
+# A smaller backlog saturates no link.
+_BACKLOG_BYTES_MIN: Final = 8 * 1024
+
+
+class LoadDetector:
+    def __init__(self, interval_s: float) -> None:
+        self._interval_s = interval_s
+        # Whether the slowness has come to this node together with a leadership. It stays set while the node is slow.
+        self.is_the_cause = False
+        self._led: set[int] = set()
+        self._took_over_at = self._other_slow_at = -math.inf
+
+    def update(self, groups: Mapping[int, RaftReplica], now: float, *, is_slow: bool, is_other_slow: bool) -> None:
+        """`is_slow` is about this node, and `is_other_slow` is true while any other node is a slow leader."""
+        leaders = {group_id: group.leader for group_id, group in groups.items() if group.leader is not None}
+        if not self._led.issuperset(leaders):
+            self._took_over_at = now
+        self._led = set(leaders)
+        if is_other_slow:
+            self._other_slow_at = now
+        has_moved = 0 < now - self._other_slow_at < _AFTER_OTHER_LEADER * self._interval_s
+        if is_slow and has_moved and now - self._took_over_at < _AFTER_TAKEOVER * self._interval_s:
+            followers = (leader.replicator.followers.values() for leader in leaders.values())
+            backlog_bytes = sum(max([one.in_flight_bytes for one in some], default=0) for some in followers)
+            self.is_the_cause |= backlog_bytes >= _BACKLOG_BYTES_MIN
+        self.is_the_cause &= is_slow
