@@ -162,18 +162,17 @@ def test_leadership_stays_put_once_saturated_links_have_followed_it():
 
 
 def test_slow_leader_does_not_hand_over_to_a_majority_with_a_replica_that_is_being_rebuilt():
-    disks = with_preferred_leader()
-    cluster, term = disks.cluster, term_of(disks.cluster)
+    # With one item in each chunk, the snapshot takes several seconds.
+    disks = SlowDisks(read_s=0.001, log_entries_kept=4, snapshot_chunk_bytes=1, snapshot_window_chunks=1)
+    cluster, term, lost = disks.cluster, term_of(disks.cluster), disks.cluster.follower(1)
+    for _ in range(30):
+        disks.results(*[put(item(f"new{next(_numbers)}", n=1)) for _ in range(60)], after_s=0.1)
+    lost.machine.lose_disk(restart_after_s=0.01)
+    cluster.run(0.2)
+    allow_refusing_transfers(cluster)
     disks.leader.machine.slow_down_syncs(math.inf, 1.2)
-    cluster.follower(1).machine.lose_disk(restart_after_s=0.01)
-    cluster.run(0.1)
-    cluster.publish(cluster.catalog)
-    rebuilding = disks.replica.group.members.other_voters
-    cluster.run(0.9)
-    disks.router.submit(increment("hot"))
-    while any(map(disks.replica.group.is_peer_rebuilding, rebuilding)):
-        cluster.run(0.05)
-    assert term_of(cluster) == term
+    disks.results(increment("hot"), after_s=2.5)
+    assert (term_of(cluster), disks.replica.group.is_peer_rebuilding(lost.node_id)) == (term, True)
 
 
 def test_idle_node_with_a_full_disk_is_not_stopped_by_a_probe():
