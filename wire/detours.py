@@ -27,6 +27,8 @@ log = get_logger()
 
 # A link whose round trip takes longer than this counts as cut.
 PROBE_S: Final = 0.5
+# The limit for a second attempt, in case the only detour leads through a slow node.
+SLOW_PROBE_S: Final = 5.0
 # How many neighbors one check tries, at the same time. The next check continues with the others.
 RELAYS_PROBED_MAX: Final = 4
 # A direct link is slow if this many probes in a row take clearly longer than the recent ones along a detour.
@@ -65,6 +67,8 @@ class Detours:
         self._shape = shape
         # For each node that is reached by a detour, the node that relays.
         self.via: dict[str, str] = {}
+        # The latest round trip along a detour to each node that is being checked.
+        self.round_trip_s: dict[str, float] = {}
         self._checked: set[str] = set()
         self._attempts: dict[str, int] = {}
         # By address.
@@ -105,6 +109,7 @@ class Detours:
             if target not in self.via:
                 break
         self._checked.remove(target)
+        self.round_trip_s.pop(target, None)
         for address in [address for address in self._channels if address not in self._addresses().values()]:
             if (channel := self._channels.pop(address, None)) is not None:
                 await channel.close()
@@ -124,26 +129,33 @@ class Detours:
         others = [node_id for node_id in self._neighbors() if node_id not in (target, current, *self.via)]
         attempt = self._attempts[target] = self._attempts.get(target, -1) + 1
         first = attempt * RELAYS_PROBED_MAX % max(1, len(others))
-        for relays in ([current] if current else [], (others[first:] + others[:first])[:RELAYS_PROBED_MAX]):
+        chosen = (others[first:] + others[:first])[:RELAYS_PROBED_MAX]
+        kept = [current] if current else []
+        # A fast detour that has failed must end soon, because the direct link may work again.
+        awaited = [] if current and self.round_trip_s.get(target, 0.0) < PROBE_S else kept + chosen
+        for relays, timeout_s in ((kept, PROBE_S), (chosen, PROBE_S), (awaited, SLOW_PROBE_S)):
             started = time()
-            if via := await self._first_to_reach(target, relays):
+            if via := await self._first_to_reach(target, relays, timeout_s):
                 relayed_s.append(time() - started)
-                return "" if await self._is_direct_fast(target, slow_above_s(min(relayed_s))) else via
+                self.round_trip_s[target] = relayed_s[-1]
+                # A slow detour is no better than a direct link that is just as slow.
+                limit_s = slow_above_s(min(relayed_s))
+                return "" if await self._is_direct_fast(target, limit_s, timeout_s) else via
         return None
 
-    async def _is_direct_fast(self, target: str, limit_s: float) -> bool:
+    async def _is_direct_fast(self, target: str, limit_s: float, timeout_s: float) -> bool:
         """Whether the direct link responds, and at least once within `limit_s`."""
         time = asyncio.get_running_loop().time
         for _ in range(_PROBES_COMPARED):
             started = time()
-            if not await self._probe(target, target):
+            if not await self._probe(target, target, timeout_s):
                 return False
             if time() - started <= limit_s:
                 return True
         return False
 
-    async def _first_to_reach(self, target: str, relays: list[str]) -> str | None:
-        probes = [asyncio.ensure_future(self._probe(target, via)) for via in relays]
+    async def _first_to_reach(self, target: str, relays: list[str], timeout_s: float) -> str | None:
+        probes = [asyncio.ensure_future(self._probe(target, via, timeout_s)) for via in relays]
         try:
             for probe in asyncio.as_completed(probes):
                 if via := await probe:
@@ -153,12 +165,12 @@ class Detours:
             for probe in probes:
                 probe.cancel()
 
-    async def _probe(self, target: str, first_hop: str) -> str | None:
+    async def _probe(self, target: str, first_hop: str, timeout_s: float) -> str | None:
         """Return `first_hop` if `target` responds through it in time."""
         with suppress(*BROKEN):
             call = self.dial(first_hop)
             try:
-                async with asyncio.timeout(PROBE_S):
+                async with asyncio.timeout(timeout_s):
                     await call.write(RelayFrame(hello=self.hello_to(target, "")))
                     return first_hop if isinstance(await call.read(), RelayFrame) else None
             finally:

@@ -107,7 +107,8 @@ class ReportSender:
         if node_id in latencies.slow.until:
             self._detours.suspect(node_id)
         # A slow link may be the only way to the catalog's leader.
-        timeout_s = _CALL_TIMEOUT_S + (0.0 if report.is_relayed else latencies.round_trip_s([node_id]))
+        relayed_s = self._detours.round_trip_s.get(node_id, 0.0)
+        timeout_s = _CALL_TIMEOUT_S + (relayed_s if report.is_relayed else latencies.round_trip_s([node_id]))
         try:
             reply: data_pb2.NodeReportReply = await call(report, timeout=timeout_s)
         except BROKEN:

@@ -38,6 +38,7 @@ class LatencyWatch:
         self.lag = LoopLag()
         self._node_id = parts.settings.node_id
         self._interval_s = _HEARTBEATS_PER_PING * parts.settings.replication.heartbeat_s
+        self._is_durable = parts.settings.durable
         self._monotonic = parts.clock.monotonic
         self._reads = parts.disk_reads.watch
         self._replicas = replicas
@@ -109,7 +110,8 @@ class LatencyWatch:
         # An idle disk would keep its last sample forever. The healthy disks are probed too, for a fair comparison.
         syncs_s = [span.latest_s for span in report.syncs.values()]
         is_any_slow = max(syncs_s) > min(slow_above_s(min(syncs_s)), SLOW_ANYWHERE_S)
-        if is_any_slow and not self._space.shortage() and self._turns.syncs.try_probe(now):
+        is_unknown = report.syncs[self._node_id].high_s == math.inf
+        if (is_any_slow or is_unknown) and not self._space.shortage() and self._turns.syncs.try_probe(now):
             self._turns.kick()
 
     def _sample(self, now: float) -> LatencyReport:
@@ -119,6 +121,9 @@ class LatencyWatch:
         report.is_slow_leader = is_leading and self._behind_since < now
         disk.sample(now, lag_s)
         report.syncs[self._node_id].CopyFrom(span_of(disk))
+        if self._is_durable and not disk.completed_s:
+            # A node may have restarted because its disk hangs, so the disk counts as fast only after a sync.
+            report.syncs[self._node_id].high_s = math.inf
         for peer, reported_at in list(self._reported_at.items()):
             if now - reported_at > _REPORT_INTERVALS * self._interval_s:
                 del reports[peer], self._reported_at[peer]

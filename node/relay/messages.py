@@ -81,7 +81,7 @@ class MessageRelay:
             frame.sender, frame.via = self._host.settings.node_id, self._detours.via.get(target, "")
             frame.first_directories.update(self._directories.ids)
             with suppress(*BROKEN):
-                await self._calls[target](frame, timeout=_SEND_TIMEOUT_S)
+                await self._calls[target](frame, timeout=_SEND_TIMEOUT_S + self._detours.round_trip_s.get(target, 0.0))
         del self._queued[target]
 
     async def receive(self, frame: PartitionFrame, _context: Any) -> PeerAck:

@@ -25,8 +25,8 @@ PAIR_GAP_S_MAX = 3.0
 TERMS_MAX = 3
 PAIR_TERMS_MAX = 5
 PAIR_ACTIVITIES = ("items", "transactions", "backfill", "streams", "move", "split")
-# The pre-vote, the vote, the first entry of the term and the next write each wait for the slow parts.
-_WRITES_PER_FAILOVER = 4
+# Noticing the failure, the pre-vote, the vote, the first entry and the next write each wait for the slow parts.
+_WRITES_PER_FAILOVER = 5
 # A transaction or a change of a table waits for up to this many writes in a row.
 _WRITES_PER_REQUEST = 3
 _TIMEOUT_S = Activity.knobs.operation_ms / 1000

@@ -11,6 +11,7 @@ from contextlib import closing
 from dataclasses import replace
 from functools import cache
 
+from node.hosting.syncs import SYNC_STUCK_S
 from simulation.base.knobs import ZONES
 from simulation.base.log_events import captured_logs
 from simulation.base.scaled_limits import seed_limits
@@ -23,6 +24,7 @@ from simulation.matrix.activities import ACTIVITIES, Activity
 from simulation.matrix.cases import DAX, GAP_S_MAX, Case, cases, pair_cases
 from simulation.matrix.faults import Fault
 from simulation.matrix.probes import PROBE_INTERVAL_S, Probes
+from simulation.safety.transactions import leaders_of
 from topology.status.problems import link_problems
 from topology.status.slow_parts import slow_problems
 
@@ -105,6 +107,8 @@ class _Run:
         if case.is_slow or probes.may_fail:
             self._check_settled(case, usual_s)
         probes.stop()
+        if not self.activity.home.context.processes():
+            self._trust_current_nodes()
         world.wait_until_resolved(lambda: self._pending(case.faults), case.bound_s, 0.5)
         workloads = self.activity.workloads
         # A job that waits must not hold up other changes to the catalog.
@@ -114,6 +118,17 @@ class _Run:
             workloads.check()
         if self.new_terms() > case.terms_max:
             raise world.violation(f"the terms went from {self._terms_before} to {self._terms()}")
+
+    def _trust_current_nodes(self) -> None:
+        """Let the workloads inspect the nodes that follow every leader, if the two faults have touched all nodes."""
+        groups = [leader.host.group(group_id) for group_id, leader in leaders_of(self.cluster.machines).items()]
+        for name, machine in self.cluster.machines.items():
+            followed = (one for one in groups if name in one.members.peers)
+            is_current = all(one.is_nearly_caught_up(name) and self._is_linked(name, one.self_id) for one in followed)
+            machine.is_faulty = not is_current or machine.are_reads_hung or machine.sync_delay_s > SYNC_STUCK_S
+
+    def _is_linked(self, one: str, other: str) -> bool:
+        return not (self.cluster.network.is_cut(one, other) or self.cluster.network.is_cut(other, one))
 
     def _check_settled(self, case: Case, usual_s: dict[str, float]) -> None:
         """Check that requests succeed. With one slow part, they must be fast again, and the status must name it."""

@@ -200,7 +200,8 @@ def _commit_delay_s(leader: Process, group_id: int, network: Network) -> float:
     def delay_s(node_id: str) -> float:
         return max(network.backlog_s(own, node_id), network.backlog_s(node_id, own), network.sync_delay_s(node_id))
 
-    return min(max(map(delay_s, (own, *peers))) for peers in quorums)
+    linked = [peers for peers in quorums if all(network.is_working(own, peer) for peer in peers)]
+    return min(max(map(delay_s, (own, *peers))) for peers in linked or quorums)
 
 
 def _can_communicate(processes: list[Process], network: Network) -> bool:

@@ -165,7 +165,7 @@ def test_slow_leader_does_not_hand_over_to_a_majority_with_a_replica_that_is_bei
     # With one item in each chunk, the snapshot takes several seconds.
     disks = SlowDisks(read_s=0.001, log_entries_kept=4, snapshot_chunk_bytes=1, snapshot_window_chunks=1)
     cluster, term, lost = disks.cluster, term_of(disks.cluster), disks.cluster.follower(1)
-    for _ in range(30):
+    for _ in range(60):
         disks.results(*[put(item(f"new{next(_numbers)}", n=1)) for _ in range(60)], after_s=0.1)
     lost.machine.lose_disk(restart_after_s=0.01)
     cluster.run(0.2)

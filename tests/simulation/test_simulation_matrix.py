@@ -93,6 +93,18 @@ def test_majority_with_a_slow_part_serves_without_flapping(sample: Case, terms: 
     assert outcome.counts["terms"] <= terms
 
 
+@pytest.mark.slow
+def test_index_updates_take_a_detour_through_a_slow_node() -> None:
+    faults = Fault("node-slow", ("n3",), delay_ms=450), Fault("link-cut-one-way", ("n2", "n1"))
+    assert run_case(pair("backfill", *faults)._replace(start=0)).violation == ""
+
+
+@pytest.mark.slow
+def test_node_that_has_restarted_with_a_hung_disk_does_not_count_as_fast() -> None:
+    faults = Fault("syncs-hang", ("n3",)), Fault("disk-slow", ("n2",), delay_ms=1200)
+    assert run_case(pair("items", *faults, apart_s=4.0)).violation == ""
+
+
 @pytest.mark.parametrize("sample", pair_cases(1)[7::220], ids=name_of)
 def test_sample_of_the_pairs_stops_no_partition_and_no_job(sample: Case) -> None:
     assert run_case(sample).violation == ""
