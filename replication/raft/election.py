@@ -57,7 +57,7 @@ class Election:
         self.may_refuse_temporarily = False
         # The voters that have responded to this replica's latest TRANSFER_POLL.
         self._polled: set[str] = set()
-        # When this replica last voted, or gave way to another candidate.
+        # When this replica last voted or gave way to another candidate, unless that election has had a winner.
         self._voted_at = -math.inf
         # Before a restart, this replica may have been part of a leader's lease. It therefore starts as if it had just
         # heard from a leader and granted a short lease.
@@ -86,6 +86,7 @@ class Election:
     def heard_from_leader(self, now: float) -> None:
         self.leader_contact_at = now
         self._pre_vote_term = 0
+        self._voted_at = -math.inf
 
     def grant_short_lease(self) -> None:
         """Promise not to vote or campaign for SHORT_LEASE_S, except in a leadership transfer."""
@@ -238,7 +239,9 @@ class Election:
         if not (self.is_current_vote(voter, vote) and self._checks.accepts_vote(voter, vote.committed)):
             return False
         self.votes.add(voter)
-        return self._members.is_quorum_with(self.votes)
+        if has_won := self._members.is_quorum_with(self.votes):
+            self._voted_at = -math.inf
+        return has_won
 
     # ------------------------------------------------------------------ voting
     def record_refusal(self, candidate: str, request: Message, reason: str) -> None:

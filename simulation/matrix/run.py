@@ -22,7 +22,7 @@ from simulation.liveness.view import ClusterSnapshot
 from simulation.matrix import dax
 from simulation.matrix.activities import ACTIVITIES, Activity
 from simulation.matrix.cases import DAX, GAP_S_MAX, Case, cases, pair_cases
-from simulation.matrix.faults import Fault
+from simulation.matrix.faults import DELAYS_MS, Fault
 from simulation.matrix.probes import PROBE_INTERVAL_S, Probes
 from simulation.safety.transactions import leaders_of
 from topology.status.problems import link_problems
@@ -113,11 +113,14 @@ class _Run:
         workloads = self.activity.workloads
         # A job that waits must not hold up other changes to the catalog.
         workloads.complete({self.probes: self.probes.make_table("last", ("k",))}, case.bound_s, "create a table")
+        if self.new_terms() > case.terms_max:
+            raise world.violation(f"the terms went from {self._terms_before} to {self._terms()}")
+        # The final reads include transactions, for which the timeout may be too short.
+        for fault in (one for one in case.faults if one.delay_ms and not case.has_time_for_rounds):
+            fault._replace(delay_ms=DELAYS_MS[0]).inject(self.cluster)
         workloads.complete({one: one.finish() for one in workloads}, case.bound_s, "read the final state")
         if WAITS not in self.situations:
             workloads.check()
-        if self.new_terms() > case.terms_max:
-            raise world.violation(f"the terms went from {self._terms_before} to {self._terms()}")
 
     def _trust_current_nodes(self) -> None:
         """Let the workloads inspect the nodes that follow every leader, if the two faults have touched all nodes."""

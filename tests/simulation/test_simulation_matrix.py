@@ -100,6 +100,12 @@ def test_index_updates_take_a_detour_through_a_slow_node() -> None:
 
 
 @pytest.mark.slow
+def test_finished_election_does_not_delay_the_next_one_over_a_slow_link() -> None:
+    faults = Fault("node-killed", ("n1",)), Fault("link-slow", ("n2", "n3"), delay_ms=1200)
+    assert run_case(pair("backfill", *faults, apart_s=0.7)._replace(start=58)).violation == ""
+
+
+@pytest.mark.slow
 def test_node_that_has_restarted_with_a_hung_disk_does_not_count_as_fast() -> None:
     faults = Fault("syncs-hang", ("n3",)), Fault("disk-slow", ("n2",), delay_ms=1200)
     assert run_case(pair("items", *faults, apart_s=4.0)).violation == ""
