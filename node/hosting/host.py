@@ -33,7 +33,6 @@ from node.reads.disk_reads import DiskReads
 from node.reads.range_slices import RangeSlices
 from node.sessions.router import RouterSession
 from replication.batching.heartbeats import ALL_GROUPS
-from replication.latencies import Latencies
 from replication.membership import Membership
 from replication.messages import Kind, PeerMessage
 from replication.ports import Store
@@ -67,8 +66,7 @@ class NodeHost:
         stop_process: Callable[[BaseException], None],
         keep_copy: Callable[[], str] | None = None,
     ) -> None:
-        self.settings = settings
-        self.metrics = metrics
+        self.settings, self.metrics = settings, metrics
         self.hybrid_clock = HybridClock(clock)
         self.memory = NodeWrites(settings.requests_bytes)
         self.transactions = TransactionStatistics(clock.wall_ms)
@@ -100,7 +98,6 @@ class NodeHost:
             clock=clock,
             hybrid_clock=self.hybrid_clock,
             randomness=randomness,
-            latencies=Latencies(),
             range_slices=self._range_slices,
             disk_reads=self.disk_reads,
             compute=partial(self._compute, "writes"),

@@ -8,7 +8,7 @@ from __future__ import annotations
 import random
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 
 from node.base.interfaces import Compute, HostSettings
@@ -60,7 +60,7 @@ class NodeParts:
     clock: Clock
     hybrid_clock: HybridClock
     randomness: random.Random
-    latencies: Latencies
+    latencies: Latencies = field(default_factory=Latencies)
     range_slices: RangeSlices
     disk_reads: DiskReads
     compute: Compute
