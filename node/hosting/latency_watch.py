@@ -173,12 +173,14 @@ class LatencyWatch:
         if not (overdue_sync_s or (self.is_slow and not self._load.is_the_cause)):
             return
         for group_id, replica in self._replicas.items():
-            target = self._faster_voter(replica.group, now, overdue_sync_s) if replica.group.is_leader else None
+            target = self._faster_voter(replica.group, now, overdue_sync_s)
             if target is not None and replica.transfer.try_hand_over_to(now, target):
                 log.info("leadership_hand_over", partition=group_id, target=target, reason="slow")
                 self._turns.wake(group_id)
 
     def _faster_voter(self, group: RaftReplica, now: float, overdue_sync_s: float) -> str | None:
+        if (leader := group.leader) is None:
+            return None
         own_s = self.latencies.commit_s(self._node_id, group.members.quorums, low)
         own_s = max(0.0 if own_s == math.inf else own_s, overdue_sync_s)
         seconds, reports = self._other_leaders(group), self.latencies.reports
@@ -186,7 +188,7 @@ class LatencyWatch:
             voter
             for voter in group.members.transfer_candidates
             if own_s > slow_above_s(seconds[voter])
-            and group.is_nearly_caught_up(voter)
+            and leader.replicator.followers[voter].is_nearly_all_sent(group.journal.last_index)
             # A report that has crossed a slow link may be older than the fault, which may have hit its sender too.
             and now - self._behind_since >= self._interval_s + self.latencies.round_trip_s([voter])
         ]

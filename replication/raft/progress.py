@@ -59,6 +59,10 @@ class Progress:
         is_streaming = self.is_trusted and not self.is_probing
         return is_streaming and last_index - self.acknowledged_index <= NEARLY_CAUGHT_UP_ENTRIES
 
+    def is_nearly_all_sent(self, last_index: int) -> bool:
+        """Like `is_nearly_caught_up`, but counts the entries in flight, of which a slow link has many."""
+        return self.is_trusted and not self.is_probing and last_index - self.next_index < NEARLY_CAUGHT_UP_ENTRIES
+
     def may_be_promoted(self, membership_index: int, last_index: int) -> bool:
         """Whether this learner is nearly caught up, and has synced the membership entry that lists it.
 

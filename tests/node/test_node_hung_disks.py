@@ -14,6 +14,7 @@ from test_node_disk_reads import FAST_S, KEYS, STREAM, SlowDisks, query
 from node.background.leaders import CHECK_INTERVAL_S, RETRY_S, SETTLED_S, LeaderDaemon
 from node.base.disk_watch import SLOW_FOR_S
 from runtime.latency import HOLD_S
+from simulation.scripted.quiet import QuietCluster
 from wire import data_pb2
 from wire.data_pb2 import GET_EVENTUAL, GET_STRONG, OK, OVERLOADED, UNAVAILABLE
 from wire.levels import HUNG_DISKS_LEVEL, LEVEL
@@ -185,6 +186,21 @@ def test_idle_node_with_a_full_disk_is_not_stopped_by_a_probe():
     full.store.is_full = True
     disks.cluster.run(3.0)
     assert full.crashes == 0
+
+
+def test_slow_leader_hands_over_although_hundreds_of_entries_are_in_flight():
+    cluster = QuietCluster(proposals_in_flight_max=1000)
+    allow_refusing_transfers(cluster)
+    slow = cluster.leader(1)
+    cluster.run(1.0)
+    for peer in slow.host.group(1).members.peers:
+        cluster.network.slow(slow.node_id, peer, math.inf, 0.3)
+        cluster.network.slow(peer, slow.node_id, math.inf, 0.3)
+    router = cluster.fake_router(slow)
+    for _ in range(1500):
+        router.submit(put(item(f"new{next(_numbers)}", n=1)))
+        cluster.run(0.002)
+    assert not slow.host.group(1).is_leader
 
 
 def test_one_slow_sync_causes_no_hand_over():
