@@ -27,7 +27,7 @@ log = get_logger()
 
 # A link whose round trip takes longer than this counts as cut.
 PROBE_S: Final = 0.5
-# The limit for a second attempt, in case the only detour leads through a slow node.
+# A probe that returns within this time counts if no other is faster.
 SLOW_PROBE_S: Final = 5.0
 # How many neighbors one check tries, at the same time. The next check continues with the others.
 RELAYS_PROBED_MAX: Final = 4
@@ -37,6 +37,13 @@ _PROBES_COMPARED: Final = 3
 RECHECK_S: Final = 0.5
 # The exceptions with which the network or a node can end a relayed stream.
 BROKEN: Final = (grpc.aio.AioRpcError, ProtocolError, OSError)
+
+_Probe = asyncio.Task[tuple[float, str] | None]
+
+
+def _cancel(probes: list[_Probe]) -> None:
+    while probes:
+        probes.pop().cancel()
 
 
 class Detours:
@@ -98,16 +105,19 @@ class Detours:
                 self._set(target, via)
 
     async def _follow(self, target: str) -> None:
-        failures, relayed_s = 0, deque[float](maxlen=_PROBES_COMPARED)
-        while True:
-            via = await self._choose(target, relayed_s)
-            failures = failures + 1 if via is None else 0
-            # A busy machine can make every probe of one round late, which should not end a detour.
-            if failures != 1:
-                self._set(target, via or "")
-            await asyncio.sleep(RECHECK_S)
-            if target not in self.via:
-                break
+        failures, relayed_s, late = 0, deque[float](maxlen=_PROBES_COMPARED), list[_Probe]()
+        try:
+            while True:
+                via = await self._choose(target, relayed_s, late)
+                failures = failures + 1 if via is None else 0
+                # A busy machine can make every probe of one round late, which should not end a detour.
+                if failures != 1:
+                    self._set(target, via or "")
+                await asyncio.sleep(RECHECK_S)
+                if target not in self.via and not (late and failures * (PROBE_S + RECHECK_S) <= SLOW_PROBE_S):
+                    break
+        finally:
+            _cancel(late)
         self._checked.remove(target)
         self.round_trip_s.pop(target, None)
         for address in [address for address in self._channels if address not in self._addresses().values()]:
@@ -120,59 +130,56 @@ class Detours:
         if via:
             self.via[target] = via
 
-    async def _choose(self, target: str, relayed_s: deque[float]) -> str | None:
+    async def _choose(self, target: str, relayed_s: deque[float], late: list[_Probe]) -> str | None:
         """Return the node through which to reach `target`, "" for the direct link, or None if no detour was found.
 
         The direct link is probed last. Otherwise a node that was only paused or restarting would get a detour.
+        `late` keeps the probes that have not returned in time, because the only detour may lead through a slow node.
         """
-        current, time = self.via.get(target, ""), asyncio.get_running_loop().time
+        current = self.via.get(target, "")
         others = [node_id for node_id in self._neighbors() if node_id not in (target, current, *self.via)]
         attempt = self._attempts[target] = self._attempts.get(target, -1) + 1
         first = attempt * RELAYS_PROBED_MAX % max(1, len(others))
-        chosen = (others[first:] + others[:first])[:RELAYS_PROBED_MAX]
-        kept = [current] if current else []
-        # A fast detour that has failed must end soon, because the direct link may work again.
-        awaited = [] if current and self.round_trip_s.get(target, 0.0) < PROBE_S else kept + chosen
-        for relays, timeout_s in ((kept, PROBE_S), (chosen, PROBE_S), (awaited, SLOW_PROBE_S)):
-            started = time()
-            if via := await self._first_to_reach(target, relays, timeout_s):
-                relayed_s.append(time() - started)
-                self.round_trip_s[target] = relayed_s[-1]
-                # A slow detour is no better than a direct link that is just as slow.
-                limit_s = slow_above_s(min(relayed_s))
-                return "" if await self._is_direct_fast(target, limit_s, timeout_s) else via
-        return None
+        for relays in ([current] if current else [], (others[first:] + others[:first])[:RELAYS_PROBED_MAX]):
+            if found := await self._first_to_reach(target, relays, late):
+                _cancel(late)
+                break
+        else:
+            found = min(filter(None, [probe.result() for probe in late if probe.done()]), default=None)
+            late[:] = [probe for probe in late if not probe.done()]
+        if found is None:
+            return None
+        self.round_trip_s[target], via = found
+        relayed_s.append(self.round_trip_s[target])
+        return "" if await self._is_direct_fast(target, slow_above_s(min(relayed_s))) else via
 
-    async def _is_direct_fast(self, target: str, limit_s: float, timeout_s: float) -> bool:
+    async def _is_direct_fast(self, target: str, limit_s: float) -> bool:
         """Whether the direct link responds, and at least once within `limit_s`."""
-        time = asyncio.get_running_loop().time
         for _ in range(_PROBES_COMPARED):
-            started = time()
-            if not await self._probe(target, target, timeout_s):
-                return False
-            if time() - started <= limit_s:
-                return True
+            found = await self._probe(target, target, max(PROBE_S, limit_s))
+            if found is None or found[0] <= limit_s:
+                return found is not None
         return False
 
-    async def _first_to_reach(self, target: str, relays: list[str], timeout_s: float) -> str | None:
-        probes = [asyncio.ensure_future(self._probe(target, via, timeout_s)) for via in relays]
-        try:
-            for probe in asyncio.as_completed(probes):
-                if via := await probe:
-                    return via
-            return None
-        finally:
-            for probe in probes:
-                probe.cancel()
+    async def _first_to_reach(self, target: str, relays: list[str], late: list[_Probe]) -> tuple[float, str] | None:
+        probes = [asyncio.ensure_future(self._probe(target, via, SLOW_PROBE_S)) for via in relays]
+        late += probes
+        with suppress(TimeoutError):
+            for probe in asyncio.as_completed(probes, timeout=PROBE_S):
+                if found := await probe:
+                    return found
+        return None
 
-    async def _probe(self, target: str, first_hop: str, timeout_s: float) -> str | None:
-        """Return `first_hop` if `target` responds through it in time."""
+    async def _probe(self, target: str, first_hop: str, timeout_s: float) -> tuple[float, str] | None:
+        """Return the round trip and `first_hop` if `target` responds through it in time."""
+        time = asyncio.get_running_loop().time
         with suppress(*BROKEN):
-            call = self.dial(first_hop)
+            call, started = self.dial(first_hop), time()
             try:
                 async with asyncio.timeout(timeout_s):
                     await call.write(RelayFrame(hello=self.hello_to(target, "")))
-                    return first_hop if isinstance(await call.read(), RelayFrame) else None
+                    response = await call.read()
+                return (time() - started, first_hop) if isinstance(response, RelayFrame) else None
             finally:
                 call.cancel()
         return None

@@ -117,7 +117,7 @@ class _Run:
             raise world.violation(f"the terms went from {self._terms_before} to {self._terms()}")
         # The final reads include transactions, for which the timeout may be too short.
         for fault in (one for one in case.faults if one.delay_ms and not case.has_time_for_rounds):
-            fault._replace(delay_ms=DELAYS_MS[0]).inject(self.cluster)
+            fault.kind.inject(self.cluster, fault.victim, DELAYS_MS[0] / 1000)
         workloads.complete({one: one.finish() for one in workloads}, case.bound_s, "read the final state")
         if WAITS not in self.situations:
             workloads.check()

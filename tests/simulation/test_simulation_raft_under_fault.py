@@ -96,6 +96,7 @@ def replicas_after_moves(cluster: ScriptedCluster, partition: int) -> tuple[str,
         record, leader = cluster.newest_catalog().partitions[partition], cluster.leaders().get(partition)
         membership = leader and group_on(cluster, leader, partition).membership
         is_agreed = membership and membership.voters == membership.members == tuple(sorted(record.replicas))
+        is_agreed = is_agreed and record.generation == membership.index
         return membership.voters if is_agreed and not record.target_replicas else ()
 
     cluster.poll_until(agreed)
@@ -266,7 +267,7 @@ def test_leadership_transfer_to_a_slow_follower_succeeds_with_only_a_brief_write
     assert (target.is_leader, target.term) == (True, term + 1)
 
 
-def test_leadership_transfer_to_a_slow_preferred_node_takes_only_one_election(start: StartCluster) -> None:
+def test_leadership_does_not_return_to_a_slow_preferred_node(start: StartCluster) -> None:
     cluster = start(machines=3, partitions=1)
     preferred = cluster.leaders()[PARENT]
     host = cluster.machines[preferred].process.host
@@ -276,7 +277,7 @@ def test_leadership_transfer_to_a_slow_preferred_node_takes_only_one_election(st
     delay(cluster, preferred, extra_s=0.2)
     term = host.group(PARENT).term
     assert longest_outage_s(cluster, PARENT, seconds=8.0) < 2.0
-    assert (cluster.leaders()[PARENT], host.group(PARENT).term) == (preferred, term + 1)
+    assert (cluster.leaders()[PARENT] == preferred, host.group(PARENT).term) == (False, term)
 
 
 # ---------------------------------------------------------------------------------------------- snapshots

@@ -356,8 +356,8 @@ def test_transaction_slowed_by_network_delay_is_not_reported_as_stuck(
     cluster.run_until(lambda: any(len(record.votes) == len(pair) for record in open_transactions.values()))
     cluster.routers["r1"].crash()
 
-    delayed_nodes = cluster.machines if same_leader else [leaders[partition] for partition in pair]
-    for source, target in permutations(delayed_nodes, 2):
+    # A single slow link would get a detour.
+    for source, target in permutations(cluster.machines, 2):
         cluster.network.slow(source, target, seconds=delay_s, extra_s=delay_s)
     cluster.run_for(1.5 * OPEN_S_MAX)
     assert open_transactions
