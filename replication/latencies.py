@@ -8,16 +8,13 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable
-from typing import Final
 
 from replication.membership import Quorums
-from runtime.latency import Latency, SlowParts
+from runtime.latency import ROUND_TRIP_S_MAX, Latency, SlowParts
 from wire.data_pb2 import LatencyReport, LatencySpan
 
 # Selects the shortest, the longest or the latest sample.
 Pick = Callable[[LatencySpan], float]
-# A longer round trip is not waited for, because no request could succeed over such a link.
-ROUND_TRIP_S_MAX: Final = 5.0
 
 
 def low(span: LatencySpan) -> float:

@@ -16,6 +16,8 @@ SAMPLES: Final = 5
 MARGIN_S: Final = 0.02
 # A sync or a round trip that always takes longer is slow even if there is no faster one to compare with.
 SLOW_ANYWHERE_S: Final = 0.25
+# A longer round trip is not waited for, because no request could succeed over such a link.
+ROUND_TRIP_S_MAX: Final = 5.0
 # A slow part is trusted again after this long without two slow samples in a row.
 HOLD_S: Final = 5.0
 

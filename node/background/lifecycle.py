@@ -193,14 +193,17 @@ class ReportBook:
     # By partition, the latest replica set that its leaders have reported (node.background.move_steps).
     settled: dict[int, data_pb2.SettledReplicas] = field(default_factory=dict)
 
-    def take(self, report: data_pb2.NodeReport, now: float) -> bool:
-        """Record a report. Return True if it only repeats the node's previous report and needs no action."""
+    def take(self, report: data_pb2.NodeReport, now: float, round_trip_s: float = 0.0) -> bool:
+        """Record a report. Return True if it only repeats the node's previous report and needs no action.
+
+        A node waits for the response before it reports again, so its report is valid for `round_trip_s` longer.
+        """
         before = self.reports.get(report.node_id)
         has_facts = report.dropped or report.indexes or report.settled
         if before is not None and before.body == report and not has_facts and now - before.at <= REPORT_TIMEOUT_S:
-            before.at = now
+            before.at = now + round_trip_s
             return True
-        self.reports[report.node_id] = _Report(now, report)
+        self.reports[report.node_id] = _Report(now + round_trip_s, report)
         self.dropped.update((dropped.table_id, dropped.partition) for dropped in report.dropped)
         for progress in report.indexes:
             self.begun.add((progress.index_id, progress.partition))

@@ -312,9 +312,10 @@ class TableDaemon:
             reply.catalog.CopyFrom(catalog)
         if reply.accepted and (catalog is None or report.node_id not in catalog.former_nodes):
             # A report that has crossed a slow link may have been sent before its node noticed that.
-            for router in report.routers if report.node_id in self._host.latency_watch.latencies.slow.until else ():
+            latencies = self._host.latency_watch.latencies
+            for router in report.routers if report.node_id in latencies.slow.until else ():
                 router.is_slow = True
-            is_known = self._book.take(report, self._clock.monotonic())
+            is_known = self._book.take(report, self._clock.monotonic(), latencies.round_trip_s([report.node_id]))
             if not is_known and report.node_id != self._host.settings.node_id:
                 self._wake.set()
             reply.disks.extend(one.disk for one in self._book.alive(self._clock.monotonic()) if one.HasField("disk"))

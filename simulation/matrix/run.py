@@ -178,7 +178,9 @@ class _Run:
         if needed and is_zone and self.activity.may_be_cancelled:
             self.situations.append(CANCELLED)
             return ""
-        if needed and any(job.node in needed for job in ClusterSnapshot(self.cluster, None).waiting_jobs):
+        # A leadership that cannot return to the victim does not explain why another job waits.
+        jobs = ClusterSnapshot(self.cluster, None).waiting_jobs if needed else []
+        if any(job.node in needed and job.job != "hand-over" for job in jobs):
             self.situations.append(WAITS)
             return ""
         return "the job has not ended"

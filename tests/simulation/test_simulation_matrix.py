@@ -94,6 +94,12 @@ def test_majority_with_a_slow_part_serves_without_flapping(sample: Case, terms: 
 
 
 @pytest.mark.slow
+def test_encryption_ends_although_a_node_needs_seconds_to_report() -> None:
+    outcome = run_case(case("encryption", "node-slow", "n2", delay_ms=1200))
+    assert (outcome.violation, outcome.situations) == ("", [])
+
+
+@pytest.mark.slow
 def test_index_updates_take_a_detour_through_a_slow_node() -> None:
     faults = Fault("node-slow", ("n3",), delay_ms=450), Fault("link-cut-one-way", ("n2", "n1"))
     assert run_case(pair("backfill", *faults)._replace(start=0)).violation == ""

@@ -88,6 +88,14 @@ def test_move_is_not_reported_while_a_successor_of_its_leader_can_be_elected(cut
     assert joint_move_lines(cut=cut) == []
 
 
+def test_status_reports_a_move_to_a_node_that_is_too_slow_to_report() -> None:
+    layout = moving_to_n4()
+    statuses = statuses_of(layout)
+    for peer in statuses:
+        statuses["n4"].latencies.round_trips[peer].low_s = 10.0
+    assert lines(layout, statuses) == ["the move of partition 1 cannot finish while node n4 is slow"]
+
+
 def test_status_reports_a_leadership_transfer_blocked_by_a_slow_disk_or_node() -> None:
     layout = moving_to_n4()
     statuses = statuses_of(layout)

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from runtime.latency import ROUND_TRIP_S_MAX
 from topology.base.quorum import is_quorum
 from topology.placement.assignment import CATALOG_PARTITION
 from topology.placement.moves import wanted_replicas
@@ -94,6 +95,9 @@ class _Cluster:
             self._are_connected(node_id, peer) and self._are_connected(peer, hub) for peer in self._statuses
         ):
             return "is cut off from the cluster"
+        round_trip = status.latencies.round_trips.get(hub)
+        if round_trip is not None and round_trip.low_s > ROUND_TRIP_S_MAX and hub not in status.detours:
+            return SLOW
         if not leader:
             return None
         if not self._are_connected(node_id, leader):
