@@ -131,7 +131,8 @@ class ReplicaDaemon:
             target = targets[move.transfers % len(targets)]
             move.transferred_at, move.transfers = now, move.transfers + 1
             log.info("leadership_hand_over", partition=group.group_id, target=target)
-            self._host.start_transfer(group.group_id, target, "its own replica is moving to another node")
+            reason = "its own replica is moving to another node"
+            self._host.start_transfer(group.group_id, target, reason, has_alternative=move.transfers < len(targets))
         return "none of the remaining replicas could be elected leader" if move.transfers > len(targets) else None
 
     def _change(self, group: RaftReplica, change: MembershipChange) -> str | None:

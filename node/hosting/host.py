@@ -433,8 +433,9 @@ class NodeHost:
         ended(result)
 
     # ------------------------------------------------------------------ administration
-    def start_transfer(self, group_id: int, target: str | None, reason: str = "", *, is_optional: bool = False) -> None:
-        self.replicas[group_id].transfer.start(self._monotonic(), target, reason, is_optional=is_optional)
+    def start_transfer(self, group_id: int, target: str | None, reason: str = "", **options: bool) -> None:
+        """`options` are those of `Transfer.start`."""
+        self.replicas[group_id].transfer.start(self._monotonic(), target, reason, **options)
         self._turns.wake(group_id)
 
     def hurry(self) -> None:

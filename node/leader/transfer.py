@@ -56,18 +56,28 @@ class Transfer:
         return self.paused_until > 0.0 or self._checking_until > 0.0
 
     def start(
-        self, now: float, target: str | None, reason: str, *, can_commit: bool = True, is_optional: bool = False
+        self,
+        now: float,
+        target: str | None,
+        reason: str,
+        *,
+        can_commit: bool = True,
+        is_optional: bool = False,
+        has_alternative: bool = False,
     ) -> None:
         """Start a transfer to `target`, or if that is None, to any replica that has the whole log.
 
         A node with a slow disk declines the transfer if it `is_optional`. `reason` appears in the replica's events.
+        If it is optional or `has_alternative`, the target must confirm quickly, because it may just have become slow.
         """
         leader = self._group.leader
         if leader is None or self.paused_until:
             return
         if not self._checking_until:
             leader.electable.clear()
-        self._target, self._is_invited, self._checking_until = target, False, now + TRANSFER_CHECK_S + self._slack_s()
+        quick_s = self._group.parts.settings.election_timeout_min_s / 2
+        check_s = quick_s if is_optional or has_alternative else TRANSFER_CHECK_S
+        self._target, self._is_invited, self._checking_until = target, False, now + check_s + self._slack_s()
         self._can_commit, self._reason = can_commit, reason
         if self.can_check:
             leader.check_transfer(target, is_optional=is_optional)

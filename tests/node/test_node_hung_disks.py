@@ -203,6 +203,19 @@ def test_slow_leader_hands_over_although_hundreds_of_entries_are_in_flight():
     assert not slow.host.group(1).is_leader
 
 
+@pytest.mark.parametrize("option", ["is_optional", "has_alternative"])
+def test_transfer_that_can_wait_avoids_a_target_that_has_just_become_slow(option):
+    disks = with_preferred_leader()
+    cluster, leader, term = disks.cluster, disks.leader.node_id, term_of(disks.cluster)
+    target = cluster.follower(1).node_id
+    cluster.run(1.0)
+    for link in permutations((leader, target)):
+        cluster.network.slow(*link, math.inf, 0.2)
+    disks.leader.host.start_transfer(1, target, **{option: True})
+    cluster.run(2.0)
+    assert term_of(cluster) == term
+
+
 def test_one_slow_sync_causes_no_hand_over():
     disks = with_preferred_leader()
     term = term_of(disks.cluster)
