@@ -280,6 +280,15 @@ def test_leadership_does_not_return_to_a_slow_preferred_node(start: StartCluster
     assert (cluster.leaders()[PARENT] == preferred, host.group(PARENT).term) == (False, term)
 
 
+def test_restarted_node_gets_the_catalog_over_slow_links(start: StartCluster) -> None:
+    cluster = start(machines=4, partitions=1)
+    (node,) = (name for name, machine in cluster.machines.items() if 0 not in machine.process.host.replicas)
+    delay(cluster, node, extra_s=0.4)
+    cluster.machines[node].crash(power_loss=False, restart_after_s=0.1)
+    cluster.run_for(15.0)
+    assert cluster.machines[node].process.host.catalog is not None
+
+
 # ---------------------------------------------------------------------------------------------- snapshots
 def start_with_lagging_follower(start: StartCluster) -> tuple[ScriptedCluster, str, str, str]:
     """Returns the cluster, the leader, a follower that has just restarted and needs a snapshot, and the third node."""
