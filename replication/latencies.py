@@ -67,16 +67,16 @@ class Latencies:
             return math.inf
         return max(self._sync_s(leader, report, pick), self.quorum_s(leader, quorums, pick))
 
-    def election_s(self, node: str, quorums: Quorums) -> float:
+    def election_s(self, node: str, quorums: Quorums, pick: Pick = latest) -> float:
         """Return how long the fastest quorum may need to elect `node`, or 0 if that is unknown.
 
         The candidate syncs before its voters do, and each may first have to wait for a sync that is running.
         """
-        quorum_s = self.quorum_s(node, quorums, latest)
+        quorum_s = self.quorum_s(node, quorums, pick)
         report = self.reports.get(node)
         if report is None or quorum_s == math.inf:
             return 0.0
-        return 2 * min(self._sync_s(node, report, latest) + quorum_s, ROUND_TRIP_S_MAX)
+        return 2 * min(self._sync_s(node, report, pick) + quorum_s, ROUND_TRIP_S_MAX)
 
     def round_trip_s(self, peers: Iterable[str]) -> float:
         """Return the longest of the latest round trips to these peers."""

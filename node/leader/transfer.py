@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from replication.latencies import low
 from replication.raft.replica import RaftReplica
 
 # How long the target has to confirm that it could win.
@@ -19,7 +20,6 @@ TRANSFER_CHECK_S: Final = 1.0
 TRANSFER_PAUSE_S: Final = 0.5
 # A leader with a hung disk starts a transfer at most this often, so that it still serves cached items in between.
 HAND_OVER_RETRY_S: Final = 1.0
-SLACK_S_MAX: Final = 5.0
 
 
 class Transfer:
@@ -120,7 +120,7 @@ class Transfer:
     def _slack_s(self) -> float:
         """Return how much longer each step takes if the leader's majority includes a slow part."""
         parts = self._group.parts
-        return min(SLACK_S_MAX, parts.latencies.election_s(parts.self_id, self._group.members.quorums))
+        return parts.latencies.election_s(parts.self_id, self._group.members.quorums, low)
 
     def _candidates(self) -> list[str]:
         leader = self._group.leader
