@@ -27,6 +27,7 @@ from simulation.matrix.probes import PROBE_INTERVAL_S, Probes
 from simulation.safety.transactions import leaders_of
 from topology.status.problems import link_problems
 from topology.status.slow_parts import slow_problems
+from topology.status.waiting import SLOW, SLOW_DISK
 
 # The situations that a run can report instead of a plain pass.
 WAITS = "waits"
@@ -178,9 +179,9 @@ class _Run:
         if needed and is_zone and self.activity.may_be_cancelled:
             self.situations.append(CANCELLED)
             return ""
-        # A leadership that cannot return to the victim does not explain why another job waits.
+        # A leadership that does not return to a slow node does not explain why another job waits.
         jobs = ClusterSnapshot(self.cluster, None).waiting_jobs if needed else []
-        if any(job.node in needed and job.job != "hand-over" for job in jobs):
+        if any(job.node in needed and (job.job != "hand-over" or job.reason not in (SLOW, SLOW_DISK)) for job in jobs):
             self.situations.append(WAITS)
             return ""
         return "the job has not ended"
