@@ -88,6 +88,15 @@ def test_move_is_not_reported_while_a_successor_of_its_leader_can_be_elected(cut
     assert joint_move_lines(cut=cut) == []
 
 
+def test_status_reports_that_encryption_waits_for_a_move_that_has_left_a_replica_behind() -> None:
+    layout = moving_to_n4()
+    statuses = statuses_of(layout, cut=["n1-n4"])
+    waits = "the encryption of Music cannot finish while node n4 is cut off from n1"
+    assert waits not in lines(layout, statuses, "Music")
+    next(replica for replica in statuses["n1"].replicas if replica.partition == 1).voters.remove("n3")
+    assert waits in lines(layout, statuses, "Music")
+
+
 def test_status_reports_a_move_to_a_node_that_is_too_slow_to_report() -> None:
     layout = moving_to_n4()
     statuses = statuses_of(layout)

@@ -54,6 +54,9 @@ def waiting_jobs(
         for partition in layout.partitions
         for job, node_id, reason in cluster.partition_waits(partition)
     ]
+    # A replica that has left its group gets no entries, and keeps its plaintext until the whole move has ended.
+    blocking = [job for job in jobs if encrypting and job.job == "move" and cluster.has_former_member(job.partition)]
+    jobs += [WaitingJob("encryption", job.node, job.reason, subject=listed(encrypting)) for job in blocking]
     jobs += [job for node in layout.nodes for job in cluster.node_waits(node, encrypting)]
     return list(dict.fromkeys(jobs))
 
@@ -103,6 +106,11 @@ class _Cluster:
         if not self._are_connected(node_id, leader):
             return f"is cut off from {leader}"
         return SHORT_OF_SPACE if COPYING_A_REPLICA in status.waiting_for_space else None
+
+    def has_former_member(self, partition: int | None) -> bool:
+        replicas = next(replicas for number, replicas in self._replicas.items() if number == partition)
+        leader = replicas[leader_of(replicas)]
+        return not replicas.keys() <= {*leader.voters, *leader.learners}
 
     def _is_slow(self, node_id: str, leader: str) -> bool:
         return node_id in self._statuses[leader].slow_nodes or node_id in self._statuses[node_id].slow_nodes
