@@ -49,7 +49,9 @@ class LeaderDaemon:
     async def run(self) -> None:
         quiescence_seen = 0
         while True:
-            is_settled = self._host.catalog_version > 0 and not self._settled_since
+            # A slow node can recover without ending this node's quiescence.
+            is_waiting = bool(self._settled_since or self._host.latency_watch.latencies.slow.until)
+            is_settled = self._host.catalog_version > 0 and not is_waiting
             await asyncio.sleep(QUIET_INTERVAL_S if is_settled else CHECK_INTERVAL_S)
             before, quiescence_seen = quiescence_seen, self._host.quiescence.number
             if is_settled and before > 0 and before == quiescence_seen:

@@ -280,6 +280,16 @@ def test_leadership_does_not_return_to_a_slow_preferred_node(start: StartCluster
     assert (cluster.leaders()[PARENT] == preferred, host.group(PARENT).term) == (False, term)
 
 
+def test_leadership_returns_to_a_node_that_recovers_while_the_cluster_is_idle(start: StartCluster) -> None:
+    cluster = start(machines=3, partitions=1)
+    preferred = cluster.leaders()[PARENT]
+    cluster.machines[preferred].slow_down_syncs(seconds=4.0, delay_s=0.1)
+    longest_outage_s(cluster, PARENT, seconds=4.0)
+    assert cluster.leaders()[PARENT] != preferred
+    cluster.run_for(12.0)
+    assert cluster.leaders()[PARENT] == preferred
+
+
 def test_restarted_node_gets_the_catalog_over_slow_links(start: StartCluster) -> None:
     cluster = start(machines=4, partitions=1)
     (node,) = (name for name, machine in cluster.machines.items() if 0 not in machine.process.host.replicas)
