@@ -15,6 +15,7 @@ from chaos.clients.log import CallOutcome
 from chaos.clients.session import CallResult, Session
 from chaos.result import Verdict
 from chaos.workloads.base import FINAL_READ_ATTEMPTS, FINAL_READ_PAUSE_S, WorkloadError, final_item, read, verdict
+from runtime.latency import HOLD_S
 from runtime.plurals import counted
 
 
@@ -23,6 +24,8 @@ async def replicas_agree(session: Session, nodes: Mapping[str, str]) -> Verdict:
     wrong: list[str] = []
     seen: set[str] = set()
     keys = session.keys()
+    if keys:
+        await _until_reads_are_local(session, next(iter(keys)), nodes)
     for key in keys:
         expected = await final_item(session, key)
         for number, pool in enumerate(session.pools):
@@ -49,6 +52,17 @@ def agreement(
         return found
     reason = f"nothing was read from {', '.join(missing)}" if missing else "there was nothing to compare"
     return replace(found, held=False, decided=False, violations=(reason,))
+
+
+async def _until_reads_are_local(session: Session, key: str, nodes: Mapping[str, str]) -> None:
+    """Wait a limited time until each router reads from its own AZ. It avoids a node that was slow a moment ago."""
+    end_s = session.now_s() + 2 * HOLD_S
+    for number, pool in enumerate(session.pools):
+        near = {name for name, az in nodes.items() if az == pool.az}
+        while near and session.now_s() < end_s:
+            if (await _nearest(session, key, number)).served_by in near:
+                break
+            await asyncio.sleep(FINAL_READ_PAUSE_S)
 
 
 async def _nearest(session: Session, key: str, number: int) -> CallResult:

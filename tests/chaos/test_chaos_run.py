@@ -86,6 +86,21 @@ def test_scenario_runs_on_a_new_cluster_and_saves_its_result(tmp_path: Path) -> 
     assert not processes_below(tmp_path)
 
 
+SLOW_UNTIL_THE_END = """\
+name: short
+about: Delays a node until just before the final checks.
+seconds: 4
+workload: {registers: {clients: 2}}
+faults:
+  - {fault: delay, victim: n1, ms: 100, at: 0.2, for: 3.7}
+"""
+
+
+def test_replicas_are_compared_although_routers_still_avoid_a_node_that_was_slow(tmp_path: Path) -> None:
+    found, _ = run_scenario(tmp_path, SLOW_UNTIL_THE_END)
+    assert found.passed, found.verdicts
+
+
 TRANSFERS = f"""\
 name: short
 about: Kills a router that carries transfers, and then the leader of a partition.
