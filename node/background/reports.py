@@ -110,9 +110,9 @@ class ReportSender:
         # A slow link may be the only way to the catalog's leader.
         relayed_s = self._detours.round_trip_s.get(node_id, 0.0)
         timeout_s = _CALL_TIMEOUT_S + (relayed_s if report.is_relayed else latencies.round_trip_s([node_id]))
-        if self._host.catalog is None:
+        if self._host.catalog is None and self._searches:
             # Pings start only once the node knows the cluster's level, which is in the catalog.
-            timeout_s += min(self._searches * _CALL_TIMEOUT_S, ROUND_TRIP_S_MAX)
+            timeout_s += ROUND_TRIP_S_MAX
         try:
             reply: data_pb2.NodeReportReply = await call(report, timeout=timeout_s)
         except BROKEN:

@@ -293,7 +293,7 @@ def test_leadership_returns_to_a_node_that_recovers_while_the_cluster_is_idle(st
 def test_restarted_node_gets_the_catalog_over_slow_links(start: StartCluster) -> None:
     cluster = start(machines=4, partitions=1)
     (node,) = (name for name, machine in cluster.machines.items() if 0 not in machine.process.host.replicas)
-    delay(cluster, node, extra_s=0.4)
+    delay(cluster, node, extra_s=2.0)
     cluster.machines[node].crash(power_loss=False, restart_after_s=0.1)
     cluster.run_for(15.0)
     assert cluster.machines[node].process.host.catalog is not None
