@@ -97,7 +97,7 @@ class LatencyWatch:
             return
         self._next_ping_at = now + self._interval_s
         report = self._sample(now)
-        ping = Message(Kind.PING, 0, sent_at=now, chunk=report.SerializeToString())
+        ping = Message(Kind.PING, 0, sent_at=now, chunk=report.SerializeToString(deterministic=True))
         for peer in self._turns.manager.connected_peers:
             self._links.send(peer, ALL_GROUPS, ping)
         self.lag.next_interval()
