@@ -31,9 +31,12 @@ async def run_until_first_ends(*coroutines: Coroutine[Any, Any, None]) -> None:
     """Run the coroutines until one returns, and cancel the others, such as a link that is still connecting."""
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(coroutine) for coroutine in coroutines]
-        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-        for task in tasks:
-            task.cancel()
+        try:
+            await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            # The group would cancel them in an arbitrary order, which a simulated run could not repeat.
+            for task in tasks:
+                task.cancel()
 
 
 async def fastest_route(dial: Dial, clock: Clock, leader: str, peers: Sequence[str], current: str) -> str | None:
@@ -62,11 +65,13 @@ async def fastest_route(dial: Dial, clock: Clock, leader: str, peers: Sequence[s
 
     async with asyncio.TaskGroup() as group:
         probes = [group.create_task(probe(node_id)) for node_id in routes]
-        await wait_for_event(is_decided, PROBE_S)
-        if responded and current not in responded:
-            await asyncio.sleep(CURRENT_ROUTE_MARGIN * (clock.monotonic() - began_s))
-        for task in probes:
-            task.cancel()
+        try:
+            await wait_for_event(is_decided, PROBE_S)
+            if responded and current not in responded:
+                await asyncio.sleep(CURRENT_ROUTE_MARGIN * (clock.monotonic() - began_s))
+        finally:
+            for task in probes:
+                task.cancel()
     if responded:
         return current if current in responded else responded[0]
     return leader if leader in ended else None
