@@ -347,6 +347,8 @@ class Transactions(Workload):
         while not await self._transact_get(0, list(ALL_LOCATIONS)):
             pass
         self._final = {name: list(elements) for name, elements in self._calls[-1].reads.items()}
+        # The replicas must also apply the writes above.
+        self._fed_at = None
         while self.pending_work():
             await self.pause()
 

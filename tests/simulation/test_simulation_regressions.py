@@ -315,6 +315,8 @@ def test_gsi_consistency_check_waits_for_lagging_replicas(start_cluster: StartCl
     cluster.settle()
     data_leaders = {cluster.leaders()[partition] for partition in cluster.knobs.groups}
     follower = next(process for process in cluster.context.processes() if process.node_id not in data_leaders)
+    # A run also waits for the replicas once before the final writes.
+    cluster.poll_until(lambda: not workload.pending_work())
     follower.pause(TIMEOUT_S)
 
     finish = cluster.spawn(workload.finish())
