@@ -27,13 +27,16 @@ class JoinFailed(Exception):
     """This node cannot become or remain a member. The message gives the reason."""
 
 
-async def _call(
+async def call_node(
     open_channel: OpenChannel,
     address: str,
     path: str,
     request: Any,
     reply_type: Any,
     tls_errors: dict[str, str] | None = None,
+    *,
+    timeout_s: float = CALL_TIMEOUT_S,
+    shape: Callable[[Any], Any] = lambda method: method,
 ) -> Any:
     """Return the reply, or None if the call fails. Raises JoinFailed if the cluster level does not allow the call."""
     channel = open_channel(address)
@@ -41,7 +44,7 @@ async def _call(
         method = channel.unary_unary(
             path, request_serializer=type(request).SerializeToString, response_deserializer=reply_type.FromString
         )
-        return await method(request, timeout=CALL_TIMEOUT_S)
+        return await shape(method)(request, timeout=timeout_s)
     except grpc.aio.AioRpcError as error:
         if error.code() == grpc.StatusCode.FAILED_PRECONDITION:
             raise JoinFailed(str(error.details())) from error
@@ -57,7 +60,7 @@ async def fetch_status(
 ) -> data_pb2.NodeStatus | None:
     """The status and settings of the node at `address`, or None if it does not respond."""
     request = data_pb2.StatusRequest(with_settings=True)
-    status: data_pb2.NodeStatus | None = await _call(
+    status: data_pb2.NodeStatus | None = await call_node(
         open_channel, address, services.ADMIN_STATUS, request, data_pb2.NodeStatus, tls_errors
     )
     return status
@@ -86,7 +89,7 @@ async def join(
     while True:
         members = layout.partitions[0].replicas if layout.partitions else ()
         for address in [*(other.address for other in layout.nodes if other.id in members), *seeds]:
-            reply: data_pb2.NodeReply | None = await _call(
+            reply: data_pb2.NodeReply | None = await call_node(
                 open_channel, address, services.CONTROL_JOIN, request, data_pb2.NodeReply
             )
             if reply is None:

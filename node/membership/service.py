@@ -8,19 +8,19 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final
 
 import grpc.aio
 
 from node.hosting.host import NodeHost
-from node.membership.joining import CALL_TIMEOUT_S, OpenChannel
+from node.membership.joining import CALL_TIMEOUT_S, JoinFailed, OpenChannel, call_node
 from node.membership.planner import refusal
 from topology.placement import nodes
 from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2, data_pb2, levels, services
 
 Context = grpc.aio.ServicerContext[Any, Any]
-Call = Callable[..., Awaitable[Any]]
 
 # The new node must still get this node's own reply, which lists the other nodes that it can try.
 FORWARD_TIMEOUT_S: Final = CALL_TIMEOUT_S / 2
@@ -33,14 +33,14 @@ class MembershipService:
         cluster_id: str,
         commit: Callable[[catalog_pb2.CatalogCommand, Context], Awaitable[None]],
         open_channel: OpenChannel,
-        shape_call: Callable[[str, Call], Call] | None = None,
+        shape_call: Callable[[str, Any], Any] | None = None,
     ) -> None:
         """`commit` commits a command to the catalog, or aborts the call. `shape_call` injects faults into a call."""
         self._host = host
         self._cluster_id = cluster_id
         self._commit = commit
         self._open_channel = open_channel
-        self._shape_call = shape_call
+        self._shape_call = shape_call or (lambda _node_id, call: call)
 
     async def join(self, request: data_pb2.JoinRequest, context: Context) -> data_pb2.NodeReply:
         """Add a node. The caller finds its assigned id in the reply's layout, by its disk id."""
@@ -52,25 +52,11 @@ class MembershipService:
         reply = await self._apply(catalog_pb2.CatalogCommand(add_node=catalog_pb2.AddNode(node=request.node)), context)
         may_forward = not request.forwarded_by and self._host.level >= levels.FORWARDED_JOINS_LEVEL
         if may_forward and reply.leader in self._host.directory.peers:
-            with suppress(grpc.aio.AioRpcError):
-                reply = await self._forward(request, reply.leader)
+            request.forwarded_by, address = self._host.settings.node_id, self._host.directory.peers[reply.leader]
+            call = partial(call_node, timeout_s=FORWARD_TIMEOUT_S, shape=partial(self._shape_call, reply.leader))
+            with suppress(JoinFailed):
+                reply = await call(self._open_channel, address, services.CONTROL_JOIN, request, type(reply)) or reply
         return reply
-
-    async def _forward(self, request: data_pb2.JoinRequest, leader: str) -> data_pb2.NodeReply:
-        request.forwarded_by = self._host.settings.node_id
-        channel = self._open_channel(self._host.directory.peers[leader])
-        try:
-            call: Call = channel.unary_unary(
-                services.CONTROL_JOIN,
-                request_serializer=data_pb2.JoinRequest.SerializeToString,
-                response_deserializer=data_pb2.NodeReply.FromString,
-            )
-            if self._shape_call is not None:
-                call = self._shape_call(leader, call)
-            reply: data_pb2.NodeReply = await call(request, timeout=FORWARD_TIMEOUT_S)
-            return reply
-        finally:
-            await channel.close()
 
     async def set_node(self, request: catalog_pb2.ChangeNode, context: Context) -> data_pb2.NodeReply:
         """Start draining or removing a node, or return it to service."""
