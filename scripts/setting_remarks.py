@@ -93,7 +93,7 @@ REMARKS: Mapping[str, str] = MappingProxyType(
         "storage.on_damage": "`rebuild` moves a damaged store aside and rebuilds it from the other nodes. `stop` makes "
         "the node exit until an operator intervenes, and keeps a diverged replica out of service.",
         "timeouts.operation_ms": "Time that a request waits for a leader or a majority before it fails with HTTP 503.",
-        "timeouts.connect_ms": "Timeout for a router's connection attempt to a node.",
+        "timeouts.connect_ms": "Timeout for a router's connection attempt to a node, plus a slow node's round trip.",
         "timeouts.drain_ms": "Time that a stopping process has to finish its work.",
         "timeouts.table_activation_ms": "Time that CreateTable waits for the new table to reach every router and node.",
         "timeouts.index_wait_ms": "Maximum time that a write waits for its global index entries before it is "

@@ -176,10 +176,12 @@ class NodeLink:
         self._hello.via = detours.via.get(self.node_id, "") if detours is not None else ""
         # Use a new channel for each attempt, because a failed channel applies its own backoff.
         opened = DetourChannel(detours, self.node_id) if detours and self.via else self._open_channel(self.address)
+        # A probe that has returned slowly shows that the node is up, and that the handshake needs more time.
+        timeout_s = self._connect_s + (detours.round_trip_s.get(self.node_id, 0.0) if detours else 0.0)
         async with opened as channel:
             call = self._call = data_pipe(channel)
             try:
-                async with asyncio.timeout(self._connect_s):
+                async with asyncio.timeout(timeout_s):
                     await self._handshake(call)
                 try:
                     self._up()

@@ -123,6 +123,17 @@ def test_router_stops_using_a_relay_once_the_destination_node_dies(start):
     cluster.poll_until(lambda: not detours_of(cluster, "r2"))
 
 
+def test_router_connects_to_a_node_whose_round_trip_exceeds_the_connect_timeout(start):
+    cluster = start()
+    for other in ("n2", "n3", "r2"):
+        for link in (("n1", other), (other, "n1")):
+            cluster.network.slow(*link, math.inf, 0.7)
+    old = cluster.routers["r2"].process
+    cluster.routers["r2"].crash()
+    cluster.poll_until(lambda: cluster.routers["r2"].process not in (None, old))
+    cluster.poll_until(lambda: "n1" in cluster.routers["r2"].process.core.dispatcher.state.live_nodes)
+
+
 def test_replaced_data_directory_is_detected_despite_a_broken_peer_link(start):
     cluster = start()
     cluster.cut("n1", "n2")
