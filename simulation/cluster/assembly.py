@@ -6,6 +6,7 @@ disks and networks are simulated.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable
 from functools import partial
 
@@ -152,10 +153,9 @@ class Cluster:
         # No reference is needed: the daemons' tasks and the registered handlers keep the object alive.
         NodeServices(process, self.settings, self.founding, self.pipes, self.held_reports, lambda: self.is_growing)
 
-    @property
-    def slowed_until(self) -> float:
-        """When the last of the delayed messages and slow disk operations ends."""
-        return max(self.network.slowed_until, *(machine.stalled_until for machine in self.machines.values()))
+    def slowed_until(self, node_id: str) -> float:
+        """Return when the last of a node's delayed messages and slow disk operations ends."""
+        return max(self.network.slowed_until.get(node_id, -math.inf), self.machines[node_id].stalled_until)
 
     def newest_catalog(self) -> catalog_pb2.Catalog | None:
         return newest_catalog(self.machines.values())

@@ -41,9 +41,12 @@ def check_service(cluster: Cluster, faulty: list[Machine], serve: Callable[[floa
 
     `serve` writes and strongly reads in every partition, and raises Violation unless that succeeds in the given time.
     """
-    world, pace = cluster.world, cluster.knobs.pace
+    world, pace, faulty_ids = cluster.world, cluster.knobs.pace, {machine.node_id for machine in faulty}
     # Healing does not speed up the messages and syncs that are already in flight.
-    world.run_until(max(world.now, cluster.slowed_until))
+    world.run_until(max(world.now, *map(cluster.slowed_until, cluster.machines)))
+    # Known limit "Slow leader after a fault".
+    leading = {leader.node_id for leader in leaders_of(cluster.machines).values()}
+    world.run_until(world.now + 2 * max(map(cluster.network.longest_delay_s, leading & faulty_ids), default=0.0))
     world.wait_until_resolved(partial(_missing_link, cluster, faulty), _RECONNECT_BOUND_S * pace, _POLL_S)
     serve(_FIRST_SERVED_BOUND_S * pace)
     terms: dict[int, set[int]] = defaultdict(set)

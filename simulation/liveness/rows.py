@@ -72,11 +72,18 @@ def _can_progress(view: ClusterSnapshot, job: str, group_id: int) -> bool:
     return view.is_healthy(view.relatives(group_id)) and not view.is_waiting(job, group_id)
 
 
+def _arriving(view: ClusterSnapshot, partition: pb.Partition) -> set[str]:
+    """Return the nodes that a move needs: its new replicas, and all of them if the leader has to leave."""
+    leader, targets = view.leaders.get(partition.id), set(partition.target_replicas)
+    return targets - set(partition.replicas) if leader is not None and leader.node_id in targets else targets
+
+
 def _moves(view: ClusterSnapshot) -> Samples:
     for one in (one for one in view.partitions if one.target_replicas):
         snapshot = _snapshot(view, one.id, view.group(one.id).membership.learners)
         subject = f"partition {one.id} to {tuple(one.target_replicas)}"
-        yield Sample(subject, _catch_up(view, one.id), _can_progress(view, "move", one.id), snapshot)
+        is_healthy = _can_progress(view, "move", one.id)
+        yield Sample(subject, _catch_up(view, one.id), is_healthy, snapshot, needs=_arriving(view, one))
 
 
 def _splits(view: ClusterSnapshot) -> Samples:
@@ -85,7 +92,7 @@ def _splits(view: ClusterSnapshot) -> Samples:
         is_settled = not one.target_replicas and set(membership.voters) == set(membership.members) == set(one.replicas)
         is_healthy = _can_progress(view, "split", one.id) and (not state.transactions.unfinished or view.can_serve)
         measure = len(state.lineage.record.children), None if is_settled else _catch_up(view, one.id)
-        yield Sample(f"partition {one.id} into {one.split.child}", measure, is_healthy)
+        yield Sample(f"partition {one.id} into {one.split.child}", measure, is_healthy, needs=_arriving(view, one))
 
 
 def _rebuilds(view: ClusterSnapshot) -> Samples:
@@ -95,7 +102,9 @@ def _rebuilds(view: ClusterSnapshot) -> Samples:
                 # A node that is down cannot report its own rebuild.
                 is_healthy = view.is_healthy(nodes=[node_id]) and _can_progress(view, "rebuild", group_id)
                 snapshot = _snapshot(view, group_id, (node_id,))
-                yield Sample(f"group {group_id} on {node_id}", _catch_up(view, group_id), is_healthy, snapshot)
+                subject, voters = f"group {group_id} on {node_id}", view.group(group_id).membership.voters
+                # Every voter must confirm a rebuild.
+                yield Sample(subject, _catch_up(view, group_id), is_healthy, snapshot, needs=(node_id, *voters))
 
 
 def _hand_overs(view: ClusterSnapshot) -> Samples:
@@ -103,7 +112,7 @@ def _hand_overs(view: ClusterSnapshot) -> Samples:
         preferred = preferred_leader(one, view.group(one.id).membership)
         if preferred not in ("", view.leaders[one.id].node_id):
             is_healthy = _can_progress(view, "hand-over", one.id)
-            yield Sample(f"partition {one.id} to {preferred}", _catch_up(view, one.id), is_healthy)
+            yield Sample(f"partition {one.id} to {preferred}", _catch_up(view, one.id), is_healthy, needs=[preferred])
 
 
 def _losses(view: ClusterSnapshot) -> Samples:
@@ -129,7 +138,8 @@ def _heals(view: ClusterSnapshot) -> Samples:
             measure = tuple(
                 (*other.target_replicas, other.is_move_stalled, _catch_up(view, other.id)) for other in moving
             )
-            yield Sample(f"partition {one.id} on {old}", measure, is_healthy)
+            needs = {node_id for other in moving for node_id in _arriving(view, other)}
+            yield Sample(f"partition {one.id} on {old}", measure, is_healthy, needs=needs)
 
 
 # ------------------------------------------------------------------ tables
@@ -158,7 +168,7 @@ def _rewrites(view: ClusterSnapshot) -> Samples:
             measure = tuple(pair for pair in process.store.to_rewrite.items() if pair[1])
             is_healthy = view.is_healthy(nodes=[node_id]) and not view.is_waiting("encryption", node=node_id)
             steps = process.rewrite_steps if view.lacks_space(process) else None
-            yield Sample(node_id, measure, is_healthy, frozen_steps=steps)
+            yield Sample(node_id, measure, is_healthy, frozen_steps=steps, needs=[node_id])
 
 
 def _table_work(view: ClusterSnapshot) -> Hashable:
@@ -188,7 +198,7 @@ def _table_changes(view: ClusterSnapshot) -> Samples:
             # Each new catalog leader restarts the minimum duration of a vector index's state.
             is_timed = is_healthy and any(index.HasField("vector") for index in table.indexes)
             measure = _table_work(view), view.group(CATALOG_PARTITION).term if is_timed else None
-            yield Sample(f"table {table.table_id}", measure, is_healthy)
+            yield Sample(f"table {table.table_id}", measure, is_healthy, needs=view.running)
 
 
 def _purges(view: ClusterSnapshot) -> Samples:
@@ -196,13 +206,14 @@ def _purges(view: ClusterSnapshot) -> Samples:
     for table in view.catalog.tables:
         if _is_only_purging(table) and not _is_left_to_worker(table):
             measure = _table_work(view), tuple(_catch_up(view, group_id) for group_id in view.leaders)
-            yield Sample(f"table {table.table_id}", measure, view.can_serve and not view.is_waiting("encryption"))
+            is_healthy = view.can_serve and not view.is_waiting("encryption")
+            yield Sample(f"table {table.table_id}", measure, is_healthy, needs=view.running)
 
 
 def _retired_ids(view: ClusterSnapshot) -> Samples:
     """Sample the ids whose rows must be dropped after a reset."""
     for retired_id in view.catalog.retired_ids:
-        yield Sample(f"id {retired_id}", None, view.can_serve)
+        yield Sample(f"id {retired_id}", None, view.can_serve, needs=view.running)
 
 
 def _transactions(view: ClusterSnapshot) -> Samples:

@@ -5,7 +5,7 @@ Invariant: only an unbroken series of healthy samples counts against a job's tim
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable
+from collections.abc import Callable, Collection, Hashable, Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -28,13 +28,15 @@ class Sample(NamedTuple):
     attempt: Hashable = None
     # The job's step count, which must not grow. Set only if its disk has been low on space since the previous sample.
     frozen_steps: int | None = None
+    # The nodes that the job needs besides the leaders and their fastest majorities.
+    needs: Collection[str] = ()
 
 
 @dataclass(slots=True)
 class _Series:
     progressed_at: float
     measures: set[Hashable]
-    # The longest delay of a link or a disk since the last progress.
+    # The longest delay of a part that the job needs, since the last progress.
     delay_s: float = 0.0
     attempts: set[Hashable] = field(default_factory=set)
 
@@ -50,8 +52,13 @@ class Stalls:
         """Whether every pending, healthy job has made progress after `since_s`."""
         return all(series.progressed_at > since_s for series in self._healthy.values())
 
-    def check(self, samples: Iterable[Sample], now: float, delay_s: float = 0.0) -> str:
-        """Record the samples of all pending jobs. Return a description of the first problem, or an empty string."""
+    def check(
+        self, samples: Iterable[Sample], now: float, delay_of: Callable[[Collection[str]], float] = lambda _: 0.0
+    ) -> str:
+        """Record the samples of all pending jobs. Return a description of the first problem, or an empty string.
+
+        `delay_of` returns the delay of the slowest part that a job with the given `needs` has to wait for.
+        """
         healthy, self._healthy = self._healthy, {}
         without_space, self._without_space = self._without_space, {}
         for sample in samples:
@@ -62,7 +69,7 @@ class Stalls:
                     return f"the {self._job} of {subject} continues although its disk is short of space"
             if sample.is_healthy:
                 series = self._healthy[subject] = healthy.get(subject) or _Series(now, {measure})
-                series.delay_s = max(series.delay_s, delay_s)
+                series.delay_s = max(series.delay_s, delay_of(sample.needs))
                 if problem := self._extend(series, sample, now):
                     return f"the {self._job} of {subject} {problem}, although everything that it needs is healthy"
         return ""

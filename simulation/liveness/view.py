@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from functools import cached_property
-from itertools import combinations, product
+from itertools import combinations, permutations, product, starmap
 from typing import TYPE_CHECKING
 
 import orjson
@@ -19,7 +19,7 @@ from services.jobs.table import Job, _job
 from simulation.cluster.process import Machine, Process
 from simulation.network.peers import HELLO_TIMEOUT_S
 from simulation.safety.quorums import has_majorities
-from simulation.safety.transactions import leaders_of
+from simulation.safety.transactions import commit_delay_s, leaders_of
 from topology.catalog.encryption import is_encrypting
 from topology.catalog.tables import JOBS_TABLE, SYSTEM_REGION
 from topology.placement.assignment import CATALOG_PARTITION
@@ -31,6 +31,8 @@ if TYPE_CHECKING:
 
 # Time to probe an idle disk, to report the result, and to trust the node again.
 _RECOVERY_S = 3 * HOLD_S
+# The rest of the timeout is for the usual latency.
+_HELLO_S_MAX = HELLO_TIMEOUT_S - 0.1
 
 
 class ClusterSnapshot:
@@ -92,9 +94,9 @@ class ClusterSnapshot:
         # A part counts as slow for a while after its fault has ended, which delays only the return of leaderships.
         if wait.reason == SLOW_DISK and self.now < self.cluster.machines[wait.node].stalled_until + SLOW_FOR_S:
             return True
-        if wait.reason == SLOW:
-            slowed_until = max(self.cluster.network.slowed_until, self.cluster.machines[wait.node].stalled_until)
-            return self.now < slowed_until + _RECOVERY_S * self.cluster.knobs.pace or self._has_failed(wait.node)
+        recovery_s = _RECOVERY_S * self.cluster.knobs.pace
+        if wait.reason == SLOW and self.now < self.cluster.slowed_until(wait.node) + recovery_s:
+            return True
         return wait.reason.startswith(NO_REPLACEMENT) or self._has_failed(wait.node)
 
     def _waiting_jobs(self, responding: Iterable[str]) -> list[WaitingJob]:
@@ -103,11 +105,8 @@ class ClusterSnapshot:
         return waiting_jobs(self.catalog, statuses, encrypting)
 
     def _has_failed(self, node_id: str) -> bool:
-        network = self.cluster.network
-        has_cut_link = any(not self._is_linked(node_id, peer) for peer in self.running)
-        # No stream can be opened over such a link, so the status reports it as cut.
-        is_too_slow = 2 * network.longest_delay_s(node_id) > HELLO_TIMEOUT_S
-        return has_cut_link or is_too_slow or node_id not in self._stable_nodes or not self.have_space([node_id])
+        has_cut_link = any(not self.is_linked(node_id, peer) for peer in self.running)
+        return has_cut_link or node_id not in self._stable_nodes or not self.have_space([node_id])
 
     @cached_property
     def waits_for_archive(self) -> bool:
@@ -122,11 +121,19 @@ class ClusterSnapshot:
         return has_problem and not self.have_space(self.running)
 
     # ------------------------------------------------------------------ health
-    @property
-    def longest_delay_s(self) -> float:
-        """The delay of the slowest link or working disk."""
-        syncs_s = (machine.sync_delay_s for machine in self.cluster.machines.values())
-        return max(self.cluster.network.longest_delay_s(), *(one for one in syncs_s if one <= SYNC_STUCK_S), 0.0)
+    def delay_s(self, nodes: Iterable[str]) -> float:
+        """Return the longest delay of a link or a working disk that requests need, or that belongs to `nodes`."""
+        network, working = self.cluster.network, self._stable_nodes.intersection(nodes)
+        return max([self._serving_delay_s, *map(network.longest_delay_s, working), *map(network.sync_delay_s, working)])
+
+    @cached_property
+    def _serving_delay_s(self) -> float:
+        """The longest delay among the leaders, their fastest majorities and the routers."""
+        network, leaders = self.cluster.network, self.leaders.items()
+        names = {*self.running_routers, *(leader.node_id for _, leader in leaders)}
+        commits_s = (commit_delay_s(leader, group_id, network) for group_id, leader in leaders)
+        links_s = starmap(network.delay_s, permutations(names, 2))
+        return max((seconds for seconds in (*commits_s, *links_s) if seconds <= SYNC_STUCK_S), default=0.0)
 
     def is_healthy(self, groups: Iterable[int] = (), nodes: Iterable[str] = ()) -> bool:
         """Whether `groups` and the catalog can commit, and their leaders and `nodes` are up and reach each other."""
@@ -175,15 +182,20 @@ class ClusterSnapshot:
     def _has_majority(self, group_id: int) -> bool:
         leader, membership = self.leaders[group_id].node_id, self.group(group_id).membership
         intact = self._stable_nodes - {process.node_id for process in self.rebuilding(group_id)}
-        return has_majorities((node for node in intact if self._is_linked(leader, node)), membership)
+        return has_majorities((node for node in intact if self.is_linked(leader, node)), membership)
 
     def _reaches(self, one: str, other: str) -> bool:
         """Whether two processes are linked directly or through one node. Otherwise see the known limit "No detour"."""
-        detours = (self._is_linked(one, via) and self._is_linked(via, other) for via in self._stable_nodes)
-        return self._is_linked(one, other) or any(detours)
+        detours = (self.is_linked(one, via) and self.is_linked(via, other) for via in self._stable_nodes)
+        return self.is_linked(one, other) or any(detours)
 
-    def _is_linked(self, one: str, other: str) -> bool:
-        return not (self.cluster.pipes.is_cut(one, other) or self.cluster.pipes.is_cut(other, one))
+    def is_linked(self, one: str, other: str) -> bool:
+        network, both_ways = self.cluster.network, ((one, other), (other, one))
+        if any(starmap(self.cluster.pipes.is_cut, both_ways)):
+            return False
+        # Known limit "Very slow link".
+        may_connect = sum(starmap(network.delay_s, both_ways)) < _HELLO_S_MAX
+        return may_connect or not self.running.keys() >= {one, other} or all(starmap(network.is_connected, both_ways))
 
     @cached_property
     def _stable_nodes(self) -> set[str]:

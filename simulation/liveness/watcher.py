@@ -55,10 +55,9 @@ class ProgressWatcher:
         cluster = self._cluster
         view = self._view = ClusterSnapshot(cluster, self._view)
         self.can_run_workers = view.can_run_workers
-        delay_s = view.longest_delay_s
         for row, stalls in self._rows:
             samples = (one._replace(is_healthy=False) if self._is_disturbed else one for one in row.due(view))
-            if problem := stalls.check(samples, view.now, delay_s):
+            if problem := stalls.check(samples, view.now, view.delay_s):
                 raise cluster.world.violation(problem)
         self._is_disturbed = False
         if any(process.host.space.waiting_jobs() for process in view.running.values()):

@@ -51,6 +51,8 @@ class Activity:
     """A cluster that runs the workloads in `knobs`. Subclasses add a job that an operator or a user starts."""
 
     knobs: ClassVar[Knobs] = _KNOBS
+    # The names under which the status reports that the job waits.
+    jobs: ClassVar[tuple[str, ...]] = ()
     # The nodes without which the job cannot end.
     needs: ClassVar[tuple[str, ...]] = ()
     # Whether the job is cancelled, instead of waiting, if the whole AZ of those nodes fails.
@@ -113,7 +115,7 @@ def _workload(load: Load, **knobs: Any) -> type[Activity]:
 class _Encryption(Activity):
     knobs = replace(_KNOBS, loads=(Load.INDEXES,), encryption=Encryption.KEY_LATER)
     # Every node must delete its plaintext.
-    needs = _KNOBS.nodes
+    jobs, needs = ("encryption",), _KNOBS.nodes
 
     def begin(self) -> None:
         request = {"TableName": "indexed", "SSESpecification": {"Enabled": True, "SSEType": "KMS"}}
@@ -128,7 +130,7 @@ class _Move(Activity):
     """Moves the replica that leads partition 2 from n1 to n4."""
 
     knobs = replace(_KNOBS, machines=4)
-    needs, may_be_cancelled = ("n4",), True
+    jobs, needs, may_be_cancelled = ("move",), ("n4",), True
 
     def begin(self) -> None:
         self.home.faults.operator.move(2)
@@ -142,7 +144,7 @@ class _Drain(Activity):
     """Drains n1, whose replicas of the catalog and of partition 2 move to n4."""
 
     knobs = replace(_KNOBS, machines=4)
-    needs = ("n4",)
+    jobs, needs = ("drain", "move"), ("n4",)
 
     def begin(self) -> None:
         self.home.faults.operator.drain("n1")
@@ -154,6 +156,7 @@ class _Drain(Activity):
 
 class _Split(Activity):
     knobs = replace(_KNOBS, splits=1)
+    jobs = ("split",)
 
     def begin(self) -> None:
         self.home.faults.operator.split(1, b"\x40".ljust(HASH_BYTES, b"\0"))
@@ -167,7 +170,7 @@ class _Snapshot(Activity):
     """Restarts n3 after the others have truncated their logs."""
 
     knobs = replace(_KNOBS, replication=replace(_REPLICATION, log_entries_kept=16))
-    needs = ("n3",)
+    jobs, needs = ("snapshot", "hand-over"), ("n3",)
 
     def begin(self) -> None:
         machines = self.cluster.machines
@@ -188,7 +191,7 @@ class _Repair(Activity):
     """Loses n4, whose replica of partition 1 must be rebuilt on n1."""
 
     knobs = replace(_KNOBS, machines=5, membership=MembershipSettings(replace_after_ms=4000))
-    needs, lost, last_majority = ("n1",), ("n4",), ("n3", "n5")
+    jobs, needs, lost, last_majority = ("repair", "move"), ("n1",), ("n4",), ("n3", "n5")
 
     def begin(self) -> None:
         self.cluster.machines["n4"].retire()

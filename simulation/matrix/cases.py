@@ -14,13 +14,12 @@ from typing import NamedTuple
 from simulation.base.knobs import ROUTERS, ZONES
 from simulation.matrix import dax
 from simulation.matrix.activities import ACTIVITIES, BOUND_S, Activity
-from simulation.matrix.faults import FAULTS, Fault, variants
+from simulation.matrix.faults import DELAYS_MS, FAULTS, GAP_S_MAX, Fault, variants
 
 # The row in which the faults hit cache nodes.
 DAX = "dax"
-GAP_S_MAX = 2.0
-# Until a slow part is detected, requests complete in batches that can be two of its round trips apart.
-SLOW_GAP_S_MAX = 2.5
+# A write to a leader with a slow network crosses it four times, and delays of up to 0.6 s cause no election timeout.
+SLOW_NETWORK_GAP_S_MAX = 2.5
 PAIR_GAP_S_MAX = 3.0
 TERMS_MAX = 3
 PAIR_TERMS_MAX = 5
@@ -46,6 +45,11 @@ class Case(NamedTuple):
         return any(fault.delay_ms for fault in self.faults)
 
     @property
+    def has_healthy_majority(self) -> bool:
+        """Whether there is one fault, and no group needs its victim because of an earlier loss."""
+        return len(self.faults) == 1 and self.faults[0].victim != ACTIVITIES[self.activity].last_majority
+
+    @property
     def write_s(self) -> float:
         """How much longer a write may take. One slow part is never needed, and neither is one beyond the timeout."""
         usable = [fault for fault in self.faults if fault not in _unusable(self.faults)]
@@ -59,7 +63,7 @@ class Case(NamedTuple):
     @property
     def gap_s_max(self) -> float:
         if len(self.faults) == 1:
-            return SLOW_GAP_S_MAX if self.is_slow else GAP_S_MAX
+            return SLOW_NETWORK_GAP_S_MAX if self.faults[0].name in ("node-slow", "az-slow") else GAP_S_MAX
         return PAIR_GAP_S_MAX + _WRITES_PER_FAILOVER * self.write_s
 
     @property
@@ -69,7 +73,9 @@ class Case(NamedTuple):
     @property
     def bound_s(self) -> float:
         """The time limit of a job, which may have to copy hundreds of small chunks to a slow node."""
-        return BOUND_S * (1 + 2 * sum(fault.write_s for fault in self.faults))
+        needs = set(ACTIVITIES[self.activity].needs)
+        needed_s = sum(fault.write_s for fault in self.faults if needs.intersection(fault.victim))
+        return BOUND_S * (1 + 2 * max(needed_s, self.write_s))
 
 
 def _nodes(activity: str) -> list[str]:
@@ -88,6 +94,8 @@ def cases(seed: int) -> list[Case]:
         shift = (rng := random.Random(f"{seed}/{name}/{fault_name}")).random()
         if kind.delays_per_write and name != "items":
             faults = _covering(faults, rng)
+        if fault_name == "link-slow" and needed:
+            faults += [Fault(fault_name, activity.last_majority, delay_ms) for delay_ms in DELAYS_MS[:3]]
         for number, fault in enumerate(faults):
             # An AZ with two nodes is most dangerous while a replica moves between them, so it gets more starts.
             runs = 6 if len(set(nodes).intersection(fault.victim)) > 1 and kind.is_zone and not fault.delay_ms else 1

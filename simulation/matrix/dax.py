@@ -25,9 +25,9 @@ from simulation.dax.history import History
 from simulation.dax.model import Conditions, ModelDatabase
 from simulation.dax.nodes import CacheCluster, CacheProcess
 from simulation.dax.stored import storage_knobs
+from simulation.matrix.faults import GAP_S_MAX
 
 FAULTS = ("node-killed", "node-paused", "node-isolated", "link-cut", "link-cut-one-way", "link-slow", "node-slow")
-GAP_S_MAX = 2.0
 # The replicas wait 2 s for a silent leader and probe it for 1 s, twice if it has changed the record in the meantime.
 # Its successor then waits 2 s for the lease to end.
 FAILOVER_GAP_S_MAX = 8.0

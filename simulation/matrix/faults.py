@@ -12,6 +12,8 @@ from simulation.cluster.assembly import Cluster
 
 # The delays of the slow faults. A link is delayed once in each direction.
 DELAYS_MS = (50, 200, 450, 1200, 5000)
+# How long one fault may interrupt a partition.
+GAP_S_MAX = 2.0
 # The nodes and routers that fail together, or the two ends of a link.
 Victim = tuple[str, ...]
 

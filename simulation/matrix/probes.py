@@ -10,7 +10,7 @@ from typing import Any
 
 from dynamo.keys import KeyAttribute, KeySchema
 from simulation.matrix.activities import Activity
-from simulation.matrix.cases import GAP_S_MAX
+from simulation.matrix.faults import GAP_S_MAX
 from simulation.workloads.probe import Probe
 
 PROBE_INTERVAL_S = 0.2

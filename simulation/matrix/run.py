@@ -21,13 +21,11 @@ from simulation.batch.outcome import SeedOutcome
 from simulation.liveness.view import ClusterSnapshot
 from simulation.matrix import dax
 from simulation.matrix.activities import ACTIVITIES, Activity
-from simulation.matrix.cases import DAX, GAP_S_MAX, Case, cases, pair_cases
-from simulation.matrix.faults import DELAYS_MS, Fault
+from simulation.matrix.cases import DAX, Case, cases, pair_cases
+from simulation.matrix.faults import DELAYS_MS, GAP_S_MAX, Fault
 from simulation.matrix.probes import PROBE_INTERVAL_S, Probes
-from simulation.safety.transactions import leaders_of
 from topology.status.problems import link_problems
 from topology.status.slow_parts import slow_problems
-from topology.status.waiting import SLOW, SLOW_DISK
 
 # The situations that a run can report instead of a plain pass.
 WAITS = "waits"
@@ -114,25 +112,29 @@ class _Run:
         workloads = self.activity.workloads
         # A job that waits must not hold up other changes to the catalog.
         workloads.complete({self.probes: self.probes.make_table("last", ("k",))}, case.bound_s, "create a table")
-        if self.new_terms() > case.terms_max:
-            raise world.violation(f"the terms went from {self._terms_before} to {self._terms()}")
+        self._check_terms(case)
         # The final reads include transactions, for which the timeout may be too short.
         for fault in (one for one in case.faults if one.delay_ms and not case.has_time_for_rounds):
             fault.kind.inject(self.cluster, fault.victim, DELAYS_MS[0] / 1000)
         workloads.complete({one: one.finish() for one in workloads}, case.bound_s, "read the final state")
         if WAITS not in self.situations:
             workloads.check()
+        # A shorter delay is a further change, which may cause further elections.
+        if case.has_time_for_rounds:
+            self._check_terms(case)
+
+    def _check_terms(self, case: Case) -> None:
+        if self.new_terms() > case.terms_max:
+            raise self.world.violation(f"the terms went from {self._terms_before} to {self._terms()}")
 
     def _trust_current_nodes(self) -> None:
         """Let the workloads inspect the nodes that follow every leader, if the two faults have touched all nodes."""
-        groups = [leader.host.group(group_id) for group_id, leader in leaders_of(self.cluster.machines).items()]
+        view = ClusterSnapshot(self.cluster, None)
+        groups = list(map(view.group, view.leaders))
         for name, machine in self.cluster.machines.items():
             followed = (one for one in groups if name in one.members.peers)
-            is_current = all(one.is_nearly_caught_up(name) and self._is_linked(name, one.self_id) for one in followed)
+            is_current = all(one.is_nearly_caught_up(name) and view.is_linked(name, one.self_id) for one in followed)
             machine.is_faulty = not is_current or machine.are_reads_hung or machine.sync_delay_s > SYNC_STUCK_S
-
-    def _is_linked(self, one: str, other: str) -> bool:
-        return not (self.cluster.network.is_cut(one, other) or self.cluster.network.is_cut(other, one))
 
     def _check_settled(self, case: Case, usual_s: dict[str, float]) -> None:
         """Check that requests succeed. With one slow part, they must be fast again, and the status must name it."""
@@ -141,7 +143,7 @@ class _Run:
         probes.measure_from_now(has_time_for_rounds=case.has_time_for_rounds)
         world.run_until(world.now + _COMPARED_S)
         probes.stop()
-        if len(case.faults) == 1:
+        if case.has_healthy_majority:
             (fault,) = case.faults
             # A disk to which nothing is written is not measured.
             is_unused = fault.name == "disk-slow" and self.cluster.machines[fault.victim[0]].stalled_until < 0
@@ -168,20 +170,16 @@ class _Run:
         victims = {name for fault in faults for name in fault.victim}
         if (reason := next(self.activity.pending(), "")) or self.activity.has_job_ended():
             return reason
-        if (
-            is_zone
-            and len(faults) == 1
-            and any(partition.target_replicas for partition in self.activity.catalog.partitions)
-        ):
+        is_moving = any(partition.target_replicas for partition in self.activity.catalog.partitions)
+        if is_zone and is_moving and len(faults) == 1:
             return "a move has been neither finished nor cancelled"
-        # Two faults can make a job need any node.
-        needed = victims.intersection(self.activity.needs if len(faults) == 1 else victims)
-        if needed and is_zone and self.activity.may_be_cancelled:
+        if is_zone and not is_moving and self.activity.may_be_cancelled and victims.issuperset(self.activity.needs):
             self.situations.append(CANCELLED)
             return ""
-        # A leadership that does not return to a slow node does not explain why another job waits.
+        # Two faults can make a job need any node.
+        needed = victims.intersection(self.activity.needs if len(faults) == 1 else victims)
         jobs = ClusterSnapshot(self.cluster, None).waiting_jobs if needed else []
-        if any(job.node in needed and (job.job != "hand-over" or job.reason not in (SLOW, SLOW_DISK)) for job in jobs):
+        if any(job.node in needed and job.job in self.activity.jobs for job in jobs):
             self.situations.append(WAITS)
             return ""
         return "the job has not ended"

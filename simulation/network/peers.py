@@ -93,8 +93,8 @@ class Network:
         self.on_healed: Callable[[tuple[str, str]], None] = lambda _pair: None
         self._slow: dict[tuple[str, str], tuple[float, float]] = {}
         self._lossy: dict[tuple[str, str], tuple[float, float]] = {}
-        # When the last message that a slow or lossy link has delayed arrives.
-        self.slowed_until = -math.inf
+        # By process, when the last of its messages that a slow or lossy link has delayed arrives.
+        self.slowed_until: dict[str, float] = {}
 
     # ------------------------------------------------------------------ processes
     def process_started(self, process: Process) -> None:
@@ -129,14 +129,18 @@ class Network:
     def delay_s(self, source: str, target: str) -> float:
         """Return the extra delay of a slow link. It applies to the streams of routers and to calls too."""
         slow_until, extra_s = self._slow.get((source, target), (0.0, 0.0))
-        if self._world.now >= slow_until:
-            return 0.0
-        self.slowed_until = max(self.slowed_until, self._world.now + extra_s)
-        return extra_s
+        return extra_s if self._world.now < slow_until else 0.0
 
-    def longest_delay_s(self, name: str | None = None) -> float:
-        """Return the longest extra delay on the links of one process, or on any link."""
-        return max((self.delay_s(*link) for link in self._slow if name in (None, *link)), default=0.0)
+    def delay_message(self, source: str, target: str, retransmission_s: float = 0.0) -> float:
+        """Return the extra delay of a message that is sent now, and record when that delay ends."""
+        if delay_s := self.delay_s(source, target) + retransmission_s:
+            for name in (source, target):
+                self.slowed_until[name] = max(self.slowed_until.get(name, 0.0), self._world.now + delay_s)
+        return delay_s
+
+    def longest_delay_s(self, name: str) -> float:
+        """Return the longest extra delay on the links of a process."""
+        return max((self.delay_s(*link) for link in self._slow if name in link), default=0.0)
 
     def sync_delay_s(self, node_id: str) -> float:
         return self._processes[node_id].machine.sync_delay_s if node_id in self._processes else 0.0
@@ -158,12 +162,10 @@ class Network:
         latency = self._randomness.uniform(0.2, 1.8) * self._latency_s
         if self._randomness.random() < _LONG_LATENCY_PROBABILITY:
             latency += self._randomness.uniform(0.0, _LONG_LATENCY_S)
-        latency += self.delay_s(source, target)
         lossy_until, probability = self._lossy.get((source, target), (0.0, 0.0))
-        if self._world.now < lossy_until and self._randomness.random() < probability:
-            latency += self._randomness.uniform(*_RETRANSMISSION_S)
-            self.slowed_until = max(self.slowed_until, self._world.now + latency)
-        return latency
+        is_lost = self._world.now < lossy_until and self._randomness.random() < probability
+        retransmission_s = self._randomness.uniform(*_RETRANSMISSION_S) if is_lost else 0.0
+        return latency + self.delay_message(source, target, retransmission_s)
 
     def _dial(self, process: Process, peer: str) -> None:
         if not process.is_alive:

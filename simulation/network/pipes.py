@@ -264,7 +264,7 @@ class Pipes:
         latency = self._randomness.uniform(0.2, 1.8) * self._latency_s
         if self._randomness.random() < _LONG_LATENCY_PROBABILITY:
             latency += self._randomness.uniform(0.0, _LONG_LATENCY_S)
-        return latency + self._network.delay_s(source, target)
+        return latency + self._network.delay_message(source, target)
 
     def connect(self, client: Incarnation, address: str, path: str) -> _Connection | None:
         """Open a stream, or return None if no server is listening at the address."""

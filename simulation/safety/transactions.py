@@ -151,7 +151,7 @@ class TransactionChecks:
             return
         # Round trips wait for their stream's backlog: up to half a second behind a lost packet, more on a slow link.
         delays_s = [network.backlog_s(one, other) for one in names for other in names]
-        delays_s += [_commit_delay_s(leaders[one], one, network) for one in transaction.partitions]
+        delays_s += [commit_delay_s(leaders[one], one, network) for one in transaction.partitions]
         transaction.delay_s = max(transaction.delay_s, *delays_s, 0.0)
         transaction.open_s += _POLL_S * pace
         if transaction.open_s > OPEN_S_MAX * pace + _DELAYS_MAX * transaction.delay_s:
@@ -193,7 +193,7 @@ def _can_commit(leader: Process, group_id: int, machines: Mapping[str, Machine],
     return has_majorities((one.node_id for one in intact if _can_communicate([leader, one], network)), group.membership)
 
 
-def _commit_delay_s(leader: Process, group_id: int, network: Network) -> float:
+def commit_delay_s(leader: Process, group_id: int, network: Network) -> float:
     """Return the longest delay of the leader's disk, or of a link or a disk in its fastest majority."""
     own, quorums = leader.node_id, leader.host.group(group_id).members.quorums
 

@@ -96,6 +96,13 @@ def test_progress_monitor_reports_stalled_or_repeatedly_restarting_jobs(
     assert expected in last if expected else not last
 
 
+@pytest.mark.parametrize(("needs", "is_stalled"), [(["slow"], False), (["fast"], True)])
+def test_job_gets_extra_time_only_if_it_needs_the_slow_node(needs: list[str], is_stalled: bool) -> None:
+    stalls, sample = Stalls("move", bound_s=3.0), healthy(0)._replace(needs=needs)
+    problems = [stalls.check([sample], now, lambda nodes: float("slow" in nodes)) for now in range(10)]
+    assert any(problems) == is_stalled
+
+
 def test_a_progressing_job_does_not_hide_a_stalled_one() -> None:
     stalls = Stalls("move", bound_s=3.0)
     problems = [stalls.check([healthy(now), Sample("partition 2", 0, is_healthy=True)], now) for now in range(5)]
