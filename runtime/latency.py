@@ -7,6 +7,7 @@ alternative. Time that a process spends on other work does not count, because it
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Iterator
 from typing import Final
 
 # The time between two samples with the default settings.
@@ -81,18 +82,27 @@ class SlowParts:
 
     def __init__(self) -> None:
         # By name, when each stops counting as slow.
-        self.until: dict[str, float] = {}
+        self._until: dict[str, float] = {}
         # The parts whose sample exceeded its limit in this interval, and in the previous one.
         self._exceeded: set[str] = set()
         self._exceeded_before: set[str] = set()
 
+    def __contains__(self, name: str) -> bool:
+        return name in self._until
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._until)
+
+    def forget(self, name: str) -> None:
+        self._until.pop(name, None)
+
     def next_interval(self, now: float) -> None:
-        self.until = {name: until for name, until in self.until.items() if until > now}
+        self._until = {name: until for name, until in self._until.items() if until > now}
         self._exceeded_before, self._exceeded = self._exceeded, set()
 
     def compare(self, name: str, low_s: float, latest_s: float, limit_s: float, now: float) -> None:
         """A part becomes slow when all its samples exceed `limit_s`, and stays slow if two in a row do."""
         if latest_s > limit_s:
             self._exceeded.add(name)
-            if low_s > limit_s or (name in self.until and name in self._exceeded_before):
-                self.until[name] = now + HOLD_S
+            if low_s > limit_s or (name in self._until and name in self._exceeded_before):
+                self._until[name] = now + HOLD_S

@@ -50,7 +50,7 @@ class LeaderDaemon:
         quiescence_seen = 0
         while True:
             # A slow node can recover without ending this node's quiescence.
-            is_waiting = bool(self._settled_since or self._host.latency_watch.latencies.slow.until)
+            is_waiting = bool(self._settled_since) or any(self._host.latency_watch.latencies.slow)
             is_settled = self._host.catalog_version > 0 and not is_waiting
             await asyncio.sleep(QUIET_INTERVAL_S if is_settled else CHECK_INTERVAL_S)
             before, quiescence_seen = quiescence_seen, self._host.quiescence.number
@@ -88,7 +88,7 @@ class LeaderDaemon:
                 and preferred != self._host.settings.node_id
                 and self._is_connected(preferred)
                 and group.is_nearly_caught_up(preferred)
-                and preferred not in group.parts.latencies.slow.until
+                and preferred not in group.parts.latencies.slow
             )
             if not wants_to_move:
                 self._settled_since.pop(group_id, None)

@@ -123,7 +123,7 @@ class ReplicaDaemon:
     def _transfer(self, move: MoveProgress, group: RaftReplica, step: TransferLeadership, now: float) -> str | None:
         if not step.targets:
             return "none of the remaining replicas has caught up enough to become leader"
-        targets = sorted(filter(self._routers_reach, step.targets), key=group.parts.latencies.slow.until.__contains__)
+        targets = sorted(filter(self._routers_reach, step.targets), key=group.parts.latencies.slow.__contains__)
         if not targets:
             return "none of the remaining replicas has confirmed that the routers reach it"
         if now - move.transferred_at >= TRANSFER_RETRY_S:

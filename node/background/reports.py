@@ -105,7 +105,7 @@ class ReportSender:
         else:
             call = self._shape_call(node_id, self._call_to(address))
         latencies = self._host.latency_watch.latencies
-        if node_id in latencies.slow.until:
+        if node_id in latencies.slow:
             self._detours.suspect(node_id)
         # A slow link may be the only way to the catalog's leader.
         relayed_s = self._detours.round_trip_s.get(node_id, 0.0)

@@ -313,7 +313,7 @@ class TableDaemon:
         if reply.accepted and (catalog is None or report.node_id not in catalog.former_nodes):
             # A report that has crossed a slow link may have been sent before its node noticed that.
             latencies = self._host.latency_watch.latencies
-            for router in report.routers if report.node_id in latencies.slow.until else ():
+            for router in report.routers if report.node_id in latencies.slow else ():
                 router.is_slow = True
             is_known = self._book.take(report, self._clock.monotonic(), latencies.round_trip_s([report.node_id]))
             if not is_known and report.node_id != self._host.settings.node_id:

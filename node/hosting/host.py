@@ -433,9 +433,17 @@ class NodeHost:
         ended(result)
 
     # ------------------------------------------------------------------ administration
-    def start_transfer(self, group_id: int, target: str | None, reason: str = "", **options: bool) -> None:
-        """`options` are those of `Transfer.start`."""
-        self.replicas[group_id].transfer.start(self._monotonic(), target, reason, **options)
+    def start_transfer(
+        self,
+        group_id: int,
+        target: str | None,
+        reason: str = "",
+        *,
+        is_optional: bool = False,
+        has_alternative: bool = False,
+    ) -> None:
+        transfer = self.replicas[group_id].transfer
+        transfer.start(self._monotonic(), target, reason, is_optional=is_optional, has_alternative=has_alternative)
         self._turns.wake(group_id)
 
     def hurry(self) -> None:

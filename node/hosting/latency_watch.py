@@ -59,7 +59,7 @@ class LatencyWatch:
     @property
     def is_slow(self) -> bool:
         """Whether another voter of one of this node's groups would be a clearly faster leader."""
-        return self._node_id in self.latencies.slow.until
+        return self._node_id in self.latencies.slow
 
     def is_slow_route(self, session: RouterSession) -> bool:
         """Whether news from this router takes long to reach the other nodes through this one."""
@@ -70,7 +70,7 @@ class LatencyWatch:
     def describe(self, status: NodeStatus, sessions: Iterable[RouterSession]) -> None:
         if (report := self.latencies.reports.get(self._node_id)) is not None:
             status.latencies.CopyFrom(report)
-            status.slow_nodes.extend(sorted(self.latencies.slow.until))
+            status.slow_nodes.extend(sorted(self.latencies.slow))
             for session in sessions:
                 if session.round_trip.high_s and not (session.is_outdated or session.via):
                     status.latencies.round_trips[session.router_id].CopyFrom(session.round_trip)
@@ -189,8 +189,7 @@ class LatencyWatch:
             for voter in group.members.transfer_candidates
             if own_s > slow_above_s(seconds[voter])
             and leader.replicator.followers[voter].is_nearly_all_sent(group.journal.last_index)
-            # A report that has crossed a slow link may be older than the fault, which may have hit its sender too.
-            and now - self._behind_since >= self._interval_s + self.latencies.round_trip_s([voter])
+            and self._is_report_current(voter, seconds[voter], now)
         ]
         # A node whose reads stall would soon pass the leadership back.
         faster = [voter for voter in faster if not reports[voter].has_slow_reads] or (faster if overdue_sync_s else [])
@@ -199,3 +198,13 @@ class LatencyWatch:
         limit_s = slow_above_s(min([seconds[voter] for voter in faster]))
         fastest = [voter for voter in faster if seconds[voter] <= limit_s]
         return fastest[group.group_id % len(fastest)]
+
+    def _is_report_current(self, voter: str, commit_s: float, now: float) -> bool:
+        """Whether the voter's report is newer than this node's trouble, which may have hit the voter too.
+
+        It is if it shows the slow link to this node, or if a report has had the time to cross that link.
+        """
+        link = self.latencies.reports[voter].round_trips.get(self._node_id)
+        if link is not None and link.low_s > slow_above_s(commit_s):
+            return True
+        return now - self._behind_since >= self._interval_s + self.latencies.round_trip_s([voter])

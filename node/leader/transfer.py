@@ -107,13 +107,16 @@ class Transfer:
 
         It skips the first step, which a slow link would delay: the target is known to have a majority.
         """
-        leader = self._group.leader
+        leader, parts = self._group.leader, self._group.parts
         if leader is None or self.paused_until or now < self._hand_over_at:
             return False
         leader.electable.add(target)
+        # New writes would have to wait behind this backlog anyway.
+        windows = leader.replicator.followers[target].windows_unsent(self._group.journal.entries, parts.settings)
+        pause_s = TRANSFER_PAUSE_S + windows * parts.latencies.round_trip_s([target])
         self._target, self._is_invited, self._can_commit = target, False, False
         self._reason = f"{target} can commit faster"
-        self._checking_until, self.paused_until = 0.0, now + TRANSFER_PAUSE_S
+        self._checking_until, self.paused_until = 0.0, now + pause_s
         self._hand_over_at = now + HAND_OVER_RETRY_S
         return True
 

@@ -59,7 +59,7 @@ class MessageRelay:
             if message.kind in _REQUESTS:
                 now = self._monotonic()
                 is_late = now - self._waiting_since.setdefault(target, now) > PROBE_S
-                if is_late or target in self._host.latency_watch.latencies.slow.until:
+                if is_late or target in self._host.latency_watch.latencies.slow:
                     self._call_soon(self._detours.suspect, target)
             return False
         if target not in self._queued:

@@ -258,7 +258,7 @@ class Leader:
 
         A slow leader does not wait for acknowledgements. The stream delivers its request after the entries.
         """
-        members, is_slow = self._members, self._parts.self_id in self._parts.latencies.slow.until
+        members, is_slow = self._members, self._parts.self_id in self._parts.latencies.slow
         for voter in members.transfer_candidates:
             # The match index would not do, because it waits for this leader's own sync, which may hang.
             progress = self.replicator.followers[voter]

@@ -63,6 +63,12 @@ class Progress:
         """Like `is_nearly_caught_up`, but counts the entries in flight, of which a slow link has many."""
         return self.is_trusted and not self.is_probing and last_index - self.next_index < NEARLY_CAUGHT_UP_ENTRIES
 
+    def windows_unsent(self, log: Sequence[LogEntry], settings: ReplicationSettings) -> int:
+        """Return how many times the window must be filled to send the rest of `log`. Each takes a round trip."""
+        sizes = [len(entry.command) + _ENTRY_OVERHEAD_BYTES for entry in log[max(1, self.next_index - log[0].index) :]]
+        windows = max(len(sizes) / settings.append_window_entries, sum(sizes) / settings.append_window_bytes)
+        return min(len(sizes), math.ceil(windows))
+
     def may_be_promoted(self, membership_index: int, last_index: int) -> bool:
         """Whether this learner is nearly caught up, and has synced the membership entry that lists it.
 

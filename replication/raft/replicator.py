@@ -105,7 +105,7 @@ class Replicator:
         Otherwise the first responsive voter in `members.ring` is chosen. All groups on this node then choose the same
         peer, so their messages can share frames.
         """
-        chosen, slow = None, self._parts.latencies.slow.until
+        chosen, slow = None, self._parts.latencies.slow
         for voter in self._members.sufficient_voters:
             progress = self.followers[voter]
             if (chosen is not None and not progress.serves_reads) or voter in slow:

@@ -248,7 +248,7 @@ class Dispatcher:
     def _follow_detours(self, detours: Detours, now_s: float) -> None:
         """Have the links to slow or unresponsive nodes checked, and move each stream to the route that works."""
         unresponsive = self.state.unresponsive_nodes(now_s)
-        for node_id in (*unresponsive, *self.state.slow_nodes.until):
+        for node_id in (*unresponsive, *self.state.slow_nodes):
             detours.suspect(node_id)
         for node_id, link in self._links.items():
             via = detours.via.get(node_id, "")
@@ -297,10 +297,10 @@ class Dispatcher:
     def frame_received(self, node_id: str, frame: data_pb2.NodeFrame) -> None:
         """Apply the catalog, leader hints and results in a node's frame. Hot path."""
         now_s = self._now_s()
-        if frame.HasField("pong"):
+        if has_pong := frame.HasField("pong"):
             self._latencies.pong(node_id, frame.pong, now_s)
         # A node that only responds to pings is still silent for the operations that wait for it.
-        if frame.results or not frame.HasField("pong"):
+        if not has_pong or frame.results or frame.leaders or frame.HasField("catalog"):
             self.state.node_responded(node_id, now_s, frame.hybrid_time)
         # Apply the catalog and the hints first, so that rejected operations are rerouted with the latest information.
         if frame.HasField("catalog"):

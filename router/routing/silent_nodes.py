@@ -33,7 +33,7 @@ class SilentNodes:
     def forget(self, node_id: str) -> None:
         self.last_received_s.pop(node_id, None)
         self.avoided.discard(node_id)
-        self.slow.until.pop(node_id, None)
+        self.slow.forget(node_id)
 
     def late_reads(self, outstanding: Outstanding, now_s: float) -> list[Pending]:
         """Return the eventually consistent reads whose replica has not responded in time.
@@ -62,7 +62,7 @@ class SilentNodes:
         return late
 
     def _is_lagging(self, node_id: str, since_s: float) -> bool:
-        return self.last_received_s.get(node_id, 0.0) <= since_s or node_id in self.slow.until
+        return self.last_received_s.get(node_id, 0.0) <= since_s or node_id in self.slow
 
     def unresponsive(self, outstanding: Outstanding, now_s: float) -> list[str]:
         """Return the nodes that have sent nothing while an operation has waited for SUSPECT_LINK_MS."""

@@ -269,7 +269,7 @@ class RoutingState:
             pending.prefers_leader = True
         for node_id in route.reads_of(pending, avoids_leader=self._avoids_leaders):
             if node_id in self._outstanding and node_id not in pending.tried:
-                if node_id not in self._silent.avoided and node_id not in self.slow_nodes.until:
+                if node_id not in self._silent.avoided and node_id not in self.slow_nodes:
                     return node_id
                 fallback = fallback or node_id
         return fallback

@@ -13,6 +13,7 @@ from test_node_disk_reads import FAST_S, KEYS, STREAM, SlowDisks, query
 
 from node.background.leaders import CHECK_INTERVAL_S, RETRY_S, SETTLED_S, LeaderDaemon
 from node.base.disk_watch import SLOW_FOR_S
+from replication.group import ReplicationSettings
 from runtime.latency import HOLD_S
 from simulation.scripted.quiet import QuietCluster
 from wire import data_pb2
@@ -188,14 +189,46 @@ def test_idle_node_with_a_full_disk_is_not_stopped_by_a_probe():
     assert full.crashes == 0
 
 
-def test_slow_leader_hands_over_although_hundreds_of_entries_are_in_flight():
-    cluster = QuietCluster(proposals_in_flight_max=1000)
+def with_slow_leader(delay_s, **options):
+    cluster = QuietCluster(**options)
     allow_refusing_transfers(cluster)
     slow = cluster.leader(1)
     cluster.run(1.0)
     for peer in slow.host.group(1).members.peers:
-        cluster.network.slow(slow.node_id, peer, math.inf, 0.3)
-        cluster.network.slow(peer, slow.node_id, math.inf, 0.3)
+        cluster.network.slow(slow.node_id, peer, math.inf, delay_s)
+        cluster.network.slow(peer, slow.node_id, math.inf, delay_s)
+    return cluster, slow
+
+
+def test_slow_leader_hands_over_although_its_backlog_fills_several_windows():
+    replication = ReplicationSettings(append_bytes_max=1, append_window_entries=4)
+    cluster, slow = with_slow_leader(0.35, replication=replication)
+    router = cluster.fake_router(slow)
+    for _ in range(500):
+        if slow.host.group(1).is_leader and slow.host.replicas[1].in_flight < 20:
+            router.submit(put(item(f"new{next(_numbers)}", n=1)))
+        cluster.run(0.015)
+    assert not slow.host.group(1).is_leader
+
+
+def test_slow_leader_hands_over_as_soon_as_a_report_shows_its_slow_link():
+    cluster, slow = with_slow_leader(0.3)
+    peers = slow.host.group(1).members.peers
+    # Until this link recovers, the followers cannot elect a successor, and neither is faster than the leader.
+    for link in permutations(peers):
+        cluster.network.slow(*link, 4.0, 0.9)
+    for link in (link for peer in peers for link in permutations((slow.node_id, peer))):
+        cluster.run(0.3)
+        cluster.network.slow(*link, math.inf, 0.6)
+    cluster.run(2.8)
+    assert cluster.leader(1) is slow
+    # The followers' samples recover, and then their report, the invitation and the vote request cross the slow link.
+    cluster.run(5.0)
+    assert not slow.host.group(1).is_leader
+
+
+def test_slow_leader_hands_over_although_hundreds_of_entries_are_in_flight():
+    cluster, slow = with_slow_leader(0.3, proposals_in_flight_max=1000)
     router = cluster.fake_router(slow)
     for _ in range(1500):
         router.submit(put(item(f"new{next(_numbers)}", n=1)))

@@ -82,3 +82,19 @@ def test_cluster_time_is_the_latest_timestamp_reported_by_a_connected_node() -> 
         return times
 
     assert asyncio.run(scenario()) == [0, 500, 11]
+
+
+@pytest.mark.parametrize("has_hint", [False, True])
+def test_frame_with_a_pong_is_a_sign_of_life_only_if_it_has_other_content(has_hint: bool) -> None:
+    async def scenario() -> int:
+        tasks = TaskOwner()
+        dispatcher = new_dispatcher(tasks)
+        dispatcher.link_up("n1", hybrid_time=10)
+        hints = [data_pb2.PartitionLeader(partition=1, leader="n1", term=1)] if has_hint else []
+        dispatcher.frame_received("n1", data_pb2.NodeFrame(hybrid_time=500, pong=data_pb2.Ping(), leaders=hints))
+        time = dispatcher.cluster_time
+        dispatcher.close()
+        await tasks.close()
+        return time
+
+    assert asyncio.run(scenario()) == (500 if has_hint else 10)

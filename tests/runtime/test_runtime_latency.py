@@ -65,4 +65,4 @@ def test_two_slow_samples_in_a_row_keep_a_part_slow_but_do_not_make_it_slow(was_
         parts.next_interval(now=second)
         parts.compare("link", low_s=0.001, latest_s=latest_s, limit_s=0.02, now=second)
     parts.next_interval(now=HOLD_S + 1.0)
-    assert ("link" in parts.until) == is_slow
+    assert ("link" in parts) == is_slow

@@ -55,7 +55,8 @@ def waiting_jobs(
         for job, node_id, reason in cluster.partition_waits(partition)
     ]
     # A replica that has left its group gets no entries, and keeps its plaintext until the whole move has ended.
-    blocking = [job for job in jobs if encrypting and job.job == "move" and cluster.has_former_member(job.partition)]
+    moves = [job for job in jobs if encrypting and job.job == "move"]
+    blocking = [job for job in moves if job.partition is not None and cluster.has_former_member(job.partition)]
     jobs += [WaitingJob("encryption", job.node, job.reason, subject=listed(encrypting)) for job in blocking]
     jobs += [job for node in layout.nodes for job in cluster.node_waits(node, encrypting)]
     return list(dict.fromkeys(jobs))
@@ -107,8 +108,8 @@ class _Cluster:
             return f"is cut off from {leader}"
         return SHORT_OF_SPACE if COPYING_A_REPLICA in status.waiting_for_space else None
 
-    def has_former_member(self, partition: int | None) -> bool:
-        replicas = next(replicas for number, replicas in self._replicas.items() if number == partition)
+    def has_former_member(self, partition: int) -> bool:
+        replicas = self._replicas[partition]
         leader = replicas[leader_of(replicas)]
         return not replicas.keys() <= {*leader.voters, *leader.learners}
 
