@@ -94,6 +94,8 @@ class Checks:
         self._recovered_at: dict[int, int] = {}
         # (group, applied index) -> hybrid time and checksum of the state.
         self._states: dict[tuple[int, int], tuple[int, int]] = {}
+        # The same for children that have lost their log's tail, by group, index and term.
+        self._first_states: dict[tuple[int, int, int], tuple[int, int]] = {}
         # Keyed by (node, group).
         self._seen: dict[tuple[str, int], _ReplicaRecord] = {}
         # (source node, target process) -> epoch and number of the last frame received.
@@ -188,6 +190,7 @@ class Checks:
         self.forgettable_values = lost | self.forgettable_values
         for records in (self._leaders, self._votes, self._committed, self._applied, self._states, self._memberships):
             records.clear()
+        self._first_states.clear()
 
     def allow_divergence(self) -> None:
         self.may_diverge = True
@@ -393,7 +396,12 @@ class Checks:
         assert isinstance(store.sums, RangeSums)
         prefix = keyspace.prefix(group_id, replica.state.generation)
         checksum = (applied.hybrid_time, store.sums.of_replica(prefix, replica.state.lineage))
-        agreed = self._states.setdefault((group_id, applied.applied_index), checksum)
+        journal = replica.group.journal
+        if journal.has_lost_tail and replica.state.lineage.parent and applied.applied_index == journal.first_index:
+            # Such a child may have started from its parent's uncommitted entries (node.hosting.child_replicas).
+            agreed = self._first_states.setdefault((group_id, journal.first_index, journal.entries[0].term), checksum)
+        else:
+            agreed = self._states.setdefault((group_id, applied.applied_index), checksum)
         if agreed != checksum:
             raise self._world.violation(
                 f"{name}: the state differs between replicas at applied index {applied.applied_index}"

@@ -365,6 +365,25 @@ def test_child_partition_is_recovered_from_its_parent_if_all_disks_lose_the_spli
     assert send_operation(cluster, cluster.wait_leader(), GROUP, data_pb2.GET_STRONG, HIGH).status == data_pb2.MOVED
 
 
+def test_child_recovered_from_its_parent_prefers_the_log_with_the_later_term(cluster):
+    cluster.isolate("n1")
+    fake_router = RecordingSession(cluster.host("n1"))
+    for _ in range(6):
+        fake_router.submit(data_pb2.PUT, HIGH, "never committed")
+        cluster.step()
+    assert leader_of(cluster, GROUP) is not cluster.host("n1")
+    assert cluster.write(HIGH, "committed")
+    before = disks_with_lost_tail(cluster, *FIRST_NODES)
+    cluster.isolated.clear()
+    for _ in range(8):
+        assert cluster.write(LOW, "low")
+    start_split(cluster)
+    record_split(cluster, child_leader(cluster).settings.node_id)
+    move(cluster)
+    restart_with(cluster, before)
+    assert read_child(cluster) == b"committed"
+
+
 def test_damaged_log_recovery_does_not_apply_an_uncommitted_split(cluster):
     cluster.isolate("n1")
     fake_router = RecordingSession(cluster.host("n1"))
