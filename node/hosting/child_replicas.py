@@ -41,9 +41,7 @@ class ChildBirths:
             store, split.child, journal, split.index
         ):
             return False
-        # A child that starts from older rows (`catch_up`) must not claim the term of the real split in an election.
-        term = journal.term_at(split.index)
-        create_group(store, split.child, journal, split.index, term, split.voters)
+        create_group(store, split.child, journal, split.index, split.term, split.voters)
         return True
 
     def finish(self, parent_id: int, split: log_pb2.Split) -> None:

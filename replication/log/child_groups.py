@@ -28,9 +28,11 @@ def can_create_group(store: Store, group_id: int, parent: GroupJournal, index: i
 def create_group(
     store: Store, group_id: int, parent: GroupJournal, index: int, term: int, voters: Iterable[str]
 ) -> None:
-    """Add to the batch an empty log that follows the parent's entry at (`index`, `term`)."""
+    """Add to the batch an empty log that follows the parent's entry at `index`, for a split in `term`."""
     put_membership(store, group_id, first_membership(voters))
-    put_base(store, group_id, index, term, parent.checksum_at(index))
+    # A child that starts from an entry before the split must not claim the split's term in an election.
+    log_term = parent.term_at(index) if parent.first_index <= index <= parent.last_index else term
+    put_base(store, group_id, index, log_term, parent.checksum_at(index))
     put_hard_state(store, group_id, term, None)
     inherit_mark(store, group_id, parent)
 

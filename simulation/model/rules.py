@@ -18,6 +18,7 @@ from node.hosting.child_replicas import ChildBirths
 from node.hosting.placement import Placement
 from node.leader.leadership import MoveProgress
 from replication.log.group_records import stored_groups
+from replication.log.journal import GroupJournal
 from replication.membership import Membership, first_membership
 from replication.messages import Kind, Message
 from replication.raft.log_survey import LogCondition, VoterReport, successor
@@ -189,7 +190,8 @@ def child_after_split(node: str, parent: Replica, child: Replica, entry: Log, sn
         births.begin(_PARENT_ID, split)
     disk.store.write_batch()
     if child.log is None and _CHILD_ID in stored_groups(disk.store):
-        child = Replica(first_log(split.term, split.index, entry.membership.voters), split.term)
+        created = GroupJournal(disk.store, disk, _CHILD_ID, (), lambda _: None)
+        child = Replica(first_log(created.last_term, created.last_index, entry.membership.voters), split.term)
     return child._replace(mark=disk.condition(_CHILD_ID))
 
 
