@@ -195,6 +195,10 @@ class LatencyWatch:
         faster = [voter for voter in faster if not reports[voter].has_slow_reads] or (faster if overdue_sync_s else [])
         if not faster:
             return None
+        # A voter can take over only once it has the whole log.
+        followers, entries, settings = leader.replicator.followers, group.journal.entries, group.parts.settings
+        windows = {voter: max(1, followers[voter].windows_unsent(entries, settings)) for voter in faster}
+        faster = [voter for voter in faster if windows[voter] == min(windows.values())]
         limit_s = slow_above_s(min([seconds[voter] for voter in faster]))
         fastest = [voter for voter in faster if seconds[voter] <= limit_s]
         return fastest[group.group_id % len(fastest)]

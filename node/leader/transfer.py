@@ -20,6 +20,8 @@ TRANSFER_CHECK_S: Final = 1.0
 TRANSFER_PAUSE_S: Final = 0.5
 # A leader with a hung disk starts a transfer at most this often, so that it still serves cached items in between.
 HAND_OVER_RETRY_S: Final = 1.0
+# A slow leader pauses at most this much longer to send its backlog.
+_BACKLOG_PAUSE_S_MAX: Final = 5.0
 
 
 class Transfer:
@@ -111,9 +113,10 @@ class Transfer:
         if leader is None or self.paused_until or now < self._hand_over_at:
             return False
         leader.electable.add(target)
-        # New writes would have to wait behind this backlog anyway.
-        windows = leader.replicator.followers[target].windows_unsent(self._group.journal.entries, parts.settings)
-        pause_s = TRANSFER_PAUSE_S + windows * parts.latencies.round_trip_s([target])
+        # New writes would have to wait behind the shortest backlog anyway.
+        followers = (leader.replicator.followers[voter] for voter in self._group.members.other_voters)
+        windows = min([one.windows_unsent(self._group.journal.entries, parts.settings) for one in followers])
+        pause_s = TRANSFER_PAUSE_S + min(windows * parts.latencies.round_trip_s([target]), _BACKLOG_PAUSE_S_MAX)
         self._target, self._is_invited, self._can_commit = target, False, False
         self._reason = f"{target} can commit faster"
         self._checking_until, self.paused_until = 0.0, now + pause_s

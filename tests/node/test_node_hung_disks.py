@@ -211,6 +211,19 @@ def test_slow_leader_hands_over_although_its_backlog_fills_several_windows():
     assert not slow.host.group(1).is_leader
 
 
+@pytest.mark.parametrize("position", [0, 1])
+def test_slow_leader_hands_over_to_the_follower_without_a_backlog(position):
+    cluster, slow = with_slow_leader(0.05, replication=ReplicationSettings(append_bytes_max=1, append_window_entries=4))
+    peers = sorted(slow.host.group(1).members.peers)
+    for link in permutations((slow.node_id, peers[position])):
+        cluster.network.slow(*link, math.inf, 0.3)
+    router = cluster.fake_router(slow)
+    for _ in range(60):
+        router.submit(put(item(f"new{next(_numbers)}", n=1)))
+        cluster.run(0.04)
+    assert cluster.leader(1).node_id == peers[1 - position]
+
+
 def test_slow_leader_hands_over_as_soon_as_a_report_shows_its_slow_link():
     cluster, slow = with_slow_leader(0.3)
     peers = slow.host.group(1).members.peers
