@@ -81,7 +81,9 @@ def _way_out(
         return (
             "it serves once its leader reaches the catalog's leader; repair the catalog first" if is_waiting else None
         )
-    is_gone = not replicas and not responding.isdisjoint(placed)
+    # A learner does not campaign, so it would never make the voters that have lost their replicas open new ones.
+    has_voter = any(node_id in replica.voters for node_id, replica in replicas.items())
+    is_gone = not has_voter and not responding.intersection(placed) <= replicas.keys()
     if not (is_gone or any(replica.role == "rebuilding" or replica.disagrees_with for replica in replicas.values())):
         return None
     members = {*placed, *(node for replica in replicas.values() for node in (*replica.voters, *replica.learners))}
