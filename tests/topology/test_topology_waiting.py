@@ -62,6 +62,19 @@ def test_status_names_the_failed_node_that_blocks_a_move_or_split(fault: dict[st
     ]
 
 
+def test_rebuild_waits_for_a_voter_that_has_missed_the_split_and_is_cut_off_from_the_parent() -> None:
+    layout = layout_of(nodes=3)
+    layout.partitions[2].parent = 1
+    statuses = statuses_of(layout, cut=["n2-n3"])
+    statuses["n1"].replicas[1].role, statuses["n2"].replicas[1].role = "follower", "leader"
+    layout.partitions[1].preferred_leader, layout.partitions[2].preferred_leader = "n2", "n1"
+    statuses["n2"].replicas[2].role = "rebuilding"
+    waits = "the rebuild of partition 2 cannot finish while node n3 is cut off from n2"
+    assert waits not in lines(layout, statuses)
+    del statuses["n3"].replicas[2]
+    assert waits in lines(layout, statuses)
+
+
 def joint_move_lines(*, cut: Collection[str], without_replica: str = "") -> list[str]:
     """n1 leads partition 1, shares its vote with n4, and must hand over before it can leave."""
     layout = moving_to_n4()

@@ -113,6 +113,15 @@ class _Cluster:
         leader = replicas[leader_of(replicas)]
         return not replicas.keys() <= {*leader.voters, *leader.learners}
 
+    def _missed_split(self, node_id: str, partition: pb.Partition) -> str | None:
+        """Return why the node cannot follow the ancestor that has yet to create its replica of `partition`, if so."""
+        parents, ancestor = {one.id: one.parent for one in self._layout.partitions}, partition.id
+        while ancestor and node_id not in self._replicas.get(ancestor, {}):
+            ancestor = parents.pop(ancestor, 0)
+        if node_id not in partition.replicas or ancestor in (0, partition.id):
+            return None
+        return self._failure(node_id, leader_of(self._replicas[ancestor]))
+
     def _is_slow(self, node_id: str, leader: str) -> bool:
         return node_id in self._statuses[leader].slow_nodes or node_id in self._statuses[node_id].slow_nodes
 
@@ -141,7 +150,8 @@ class _Cluster:
         for job, node_ids in needed.items():
             for node_id in node_ids:
                 is_stalled = partition.is_move_stalled and job == "move" and node_id in arriving
-                if reason := self._failure(node_id, leader) or ("is not catching up" if is_stalled else None):
+                reason = self._failure(node_id, leader) or self._missed_split(node_id, partition)
+                if reason := reason or ("is not catching up" if is_stalled else None):
                     yield job, node_id, reason
         if not partition.target_replicas:
             yield from self._evacuation_waits(partition)
