@@ -22,7 +22,7 @@ pytestmark = [
 
 @pytest.fixture(scope="module")
 def eventual() -> Report:
-    return run_seed(2, only="regions", splits=False)
+    return run_seed(5, only="regions", splits=False)
 
 
 def test_regions_converge_after_region_loss_and_replication_log_truncation(eventual: Report) -> None:
@@ -40,10 +40,10 @@ def test_writes_lost_by_abandoning_a_region_too_early_are_detected(monkeypatch: 
     # Without a fault phase, this seed only adds two replicas, and removes one while the links heal.
     monkeypatch.setattr(run, "FAULTS_S", 0.0)
     monkeypatch.setattr(knobs, "_EXTRA_LOADS_PROBABILITY", 0.0)
-    control = run_seed(7, only="regions", splits=False)
+    control = run_seed(56, only="regions", splits=False)
     assert (control.violation, control.of_kind["removed_healing"]) == ("", 1)
     monkeypatch.setattr(Membership, "_are_leavers_unreached", lambda _self, _group: True)
-    assert "superseded by" in run_seed(7, only="regions", splits=False).violation
+    assert "superseded by" in run_seed(56, only="regions", splits=False).violation
 
 
 def test_writes_lost_by_dropping_version_metadata_too_early_are_detected(
