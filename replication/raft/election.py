@@ -25,7 +25,7 @@ from replication.raft.timeouts import ElectionTimeouts
 # The first pre-votes are about one heartbeat apart, because the other voters may have heard from the leader slightly
 # later. After this many attempts, an isolated replica waits a full election timeout between attempts.
 QUICK_PRE_VOTES_MAX: Final = 5
-# After granting a pre-vote, a follower waits this many heartbeats before it starts its own pre-vote.
+# After granting a pre-vote, a follower waits this many heartbeats for the candidate's vote request.
 _YIELD_HEARTBEATS: Final = 2
 _REBUILDING: Final = "it has not been rebuilt yet"
 _NEWER_LOG: Final = "its own log is more up to date"
@@ -59,6 +59,10 @@ class Election:
         self._polled: set[str] = set()
         # When this replica last voted or gave way to another candidate, unless that election has had a winner.
         self._voted_at = -math.inf
+        # Whether this replica has granted a pre-vote since it last heard from the leader of its term.
+        self.has_left_leader = False
+        # That term, and until when its leader is ignored.
+        self._left_term, self._left_until = 0, 0.0
         # Before a restart, this replica may have been part of a leader's lease. It therefore starts as if it had just
         # heard from a leader and granted a short lease.
         self.leader_contact_at = parts.monotonic()
@@ -87,6 +91,15 @@ class Election:
         self.leader_contact_at = now
         self._pre_vote_term = 0
         self._voted_at = -math.inf
+        self.has_left_leader = False
+
+    def ignores_leader(self, term: int) -> bool:
+        """Whether the leader of `term` is ignored, because a vote request should follow this replica's pre-vote.
+
+        New contact would make it refuse that vote, although the candidate's term deposes the leader anyway.
+        """
+        is_left = self.has_left_leader and term == self._left_term == self._engine.term
+        return is_left and self._parts.monotonic() < self._left_until
 
     def grant_short_lease(self) -> None:
         """Promise not to vote or campaign for SHORT_LEASE_S, except in a leadership transfer."""
@@ -288,6 +301,9 @@ class Election:
             # The response must not overtake a vote that is waiting for its sync. The candidate would start a new term
             # and abandon a term that it has already won.
             may_have_voted = self._timeouts.leaderless_terms > 0
+            if not (may_have_voted or self.has_left_leader):
+                self.has_left_leader = True
+                self._left_term, self._left_until = engine.term, now + _YIELD_HEARTBEATS * heartbeat_s
             grant = Message(Kind.PRE_VOTE_GRANTED, request.term, committed=self._checks.newest_committed())
             self._members.send(candidate, grant, durable=may_have_voted)
             self._events.record_attempt("pre_vote", f"granted {candidate} its pre-vote")

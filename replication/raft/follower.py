@@ -92,6 +92,8 @@ class Follower:
         """Handle an APPEND or a HEARTBEAT."""
         engine, journal = self._engine, self._journal
         visible_index = engine.commit_index
+        if self._election.ignores_leader(message.term):
+            return
         if message.is_commit_only and self._has_entry(leader, message):
             engine.commit_up_to(min(message.index, message.commit_index))
         elif not self._is_stale(leader, message.term, message.sent_at):
@@ -115,7 +117,8 @@ class Follower:
     def _continues_log(self, leader: str, term: int, index: int, log_term: int) -> bool:
         """Whether an append is from the current leader and starts at the end of the log, so that it cannot conflict."""
         is_at_end = self._journal.ends_with(index, log_term) and not self.has_conflict
-        return is_at_end and self._engine.follows(leader, term) and not self.snapshot.is_active
+        is_following = self._engine.follows(leader, term) and not self._election.has_left_leader
+        return is_at_end and is_following and not self.snapshot.is_active
 
     def _append(self, leader: str, message: Message) -> None:
         engine, journal, term, now = self._engine, self._journal, message.term, self._parts.monotonic()
