@@ -8,6 +8,7 @@ Invariant: the pause always ends, whether the transfer succeeds, is refused, tim
 
 from __future__ import annotations
 
+from operator import attrgetter
 from typing import Final
 
 from replication.latencies import low
@@ -115,7 +116,9 @@ class Transfer:
         leader.electable.add(target)
         # New writes would have to wait behind the shortest backlog anyway.
         followers = (leader.replicator.followers[voter] for voter in self._group.members.other_voters)
-        windows = min([one.windows_unsent(self._group.journal.entries, parts.settings) for one in followers])
+        windows = max(followers, key=attrgetter("next_index")).windows_unsent(
+            self._group.journal.entries, parts.settings
+        )
         pause_s = TRANSFER_PAUSE_S + min(windows * parts.latencies.round_trip_s([target]), _BACKLOG_PAUSE_S_MAX)
         self._target, self._is_invited, self._can_commit = target, False, False
         self._reason = f"{target} can commit faster"
@@ -156,6 +159,9 @@ class Transfer:
                 pause_s = max(TRANSFER_PAUSE_S, group.parts.settings.election_timeout_min_s)
                 self.paused_until = now + pause_s + self._slack_s()
         is_refused = self._target in refused or (bool(refused) and not group.members.transfer_candidates)
+        if now >= self.paused_until:
+            # The paused work must run before the next attempt, however long this one took.
+            self._hand_over_at = max(self._hand_over_at, now + TRANSFER_PAUSE_S)
         if now >= self.paused_until or is_refused or not group.is_leader:
             self.paused_until = 0.0
             return True

@@ -224,6 +224,15 @@ def test_slow_leader_hands_over_to_the_follower_without_a_backlog(position):
     assert cluster.leader(1).node_id == peers[1 - position]
 
 
+def test_leader_serves_for_a_moment_after_a_long_hand_over_has_failed():
+    _, slow = with_slow_leader(0.3)
+    transfer, target = slow.host.replicas[1].transfer, min(slow.host.group(1).members.peers)
+    assert transfer.try_hand_over_to(100.0, target)
+    assert transfer.advance(105.0, is_idle=True)
+    assert not transfer.try_hand_over_to(105.1, target)
+    assert transfer.try_hand_over_to(105.5, target)
+
+
 def test_slow_leader_hands_over_as_soon_as_a_report_shows_its_slow_link():
     cluster, slow = with_slow_leader(0.3)
     peers = slow.host.group(1).members.peers
