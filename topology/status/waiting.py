@@ -76,6 +76,7 @@ def waiting_lines(jobs: Iterable[WaitingJob]) -> list[str]:
 class _Cluster:
     def __init__(self, layout: pb.Catalog, statuses: Iterable[NodeStatus]) -> None:
         self._layout = layout
+        self._parents = {partition.id: partition.parent for partition in layout.partitions}
         self._statuses = {status.node_id: status for status in statuses}
         self._replicas: dict[int, dict[str, ReplicaStatus]] = {}
         for node_id, status in self._statuses.items():
@@ -115,9 +116,9 @@ class _Cluster:
 
     def _missed_split(self, node_id: str, partition: pb.Partition) -> str | None:
         """Return why the node cannot follow the ancestor that has yet to create its replica of `partition`, if so."""
-        parents, ancestor = {one.id: one.parent for one in self._layout.partitions}, partition.id
+        ancestor = partition.id
         while ancestor and node_id not in self._replicas.get(ancestor, {}):
-            ancestor = parents.pop(ancestor, 0)
+            ancestor = self._parents.get(ancestor, 0)
         if node_id not in partition.replicas or ancestor in (0, partition.id):
             return None
         return self._failure(node_id, leader_of(self._replicas[ancestor]))
