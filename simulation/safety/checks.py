@@ -94,7 +94,7 @@ class Checks:
         self._recovered_at: dict[int, int] = {}
         # (group, applied index) -> hybrid time and checksum of the state.
         self._states: dict[tuple[int, int], tuple[int, int]] = {}
-        # The same for children that have lost their log's tail, by group, index and term.
+        # The same for children at the base of their log, by group, index and term.
         self._first_states: dict[tuple[int, int, int], tuple[int, int]] = {}
         # Keyed by (node, group).
         self._seen: dict[tuple[str, int], _ReplicaRecord] = {}
@@ -181,6 +181,7 @@ class Checks:
         if index <= previous and not any(group == group_id and at > previous for group, at in self._committed):
             self._memberships[group_id] = [one for one in self._memberships.get(group_id, ()) if one.index != previous]
             self._states.pop((group_id, previous), None)
+            self._first_states = {at: one for at, one in self._first_states.items() if at[:2] != (group_id, previous)}
 
     def forget_since(self, moment: float) -> None:
         """Allow for the loss of everything stored since `moment`. Groups may then reuse terms and indexes."""
@@ -383,6 +384,7 @@ class Checks:
     def check_final_states(self, processes: Iterable[Process]) -> None:
         """Check that the replicas of a quiescent cluster agree, even if they have had different histories."""
         self._states.clear()
+        self._first_states.clear()
         for process in processes:
             for group_id, replica in process.host.replicas.items():
                 self._check_state(f"group {group_id} on {process.node_id}", replica, process.machine.store)
@@ -397,10 +399,12 @@ class Checks:
         prefix = keyspace.prefix(group_id, replica.state.generation)
         checksum = (applied.hybrid_time, store.sums.of_replica(prefix, replica.state.lineage))
         journal = replica.group.journal
-        if journal.has_lost_tail and replica.state.lineage.parent and applied.applied_index == journal.first_index:
-            # Such a child may have started from its parent's uncommitted entries (node.hosting.child_replicas).
+        is_child_at_base = bool(replica.state.lineage.parent) and applied.applied_index == journal.first_index
+        agreed = checksum
+        if is_child_at_base:
             agreed = self._first_states.setdefault((group_id, journal.first_index, journal.entries[0].term), checksum)
-        else:
+        # A child without its tail may have started from its parent's uncommitted entries (node.hosting.child_replicas).
+        if agreed == checksum and not (is_child_at_base and journal.has_lost_tail):
             agreed = self._states.setdefault((group_id, applied.applied_index), checksum)
         if agreed != checksum:
             raise self._world.violation(
