@@ -15,11 +15,13 @@ from simulation.base.knobs import ROUTERS, ZONES
 from simulation.matrix import dax
 from simulation.matrix.activities import ACTIVITIES, BOUND_S, Activity
 from simulation.matrix.faults import DELAYS_MS, FAULTS, GAP_S_MAX, Fault, variants
+from simulation.matrix.probes import PROBE_INTERVAL_S
 
 # The row in which the faults hit cache nodes.
 DAX = "dax"
-# A write to a leader with a slow network crosses it four times, and delays of up to 0.6 s cause no election timeout.
-SLOW_NETWORK_GAP_S_MAX = 2.5
+# A leader's network can become this slow without an election timeout. Each write then crosses it four times.
+UNNOTICED_DELAY_MS = 550
+_SLOW_NETWORKS = ("node-slow", "az-slow")
 PAIR_GAP_S_MAX = 3.0
 TERMS_MAX = 3
 PAIR_TERMS_MAX = 5
@@ -62,9 +64,13 @@ class Case(NamedTuple):
 
     @property
     def gap_s_max(self) -> float:
-        if len(self.faults) == 1:
-            return SLOW_NETWORK_GAP_S_MAX if self.faults[0].name in ("node-slow", "az-slow") else GAP_S_MAX
-        return PAIR_GAP_S_MAX + _WRITES_PER_FAILOVER * self.write_s
+        fault, *others = self.faults
+        if others:
+            return PAIR_GAP_S_MAX + _WRITES_PER_FAILOVER * self.write_s
+        if fault.name in _SLOW_NETWORKS and fault.delay_ms <= UNNOTICED_DELAY_MS:
+            # A probe may have succeeded just before the fault, and a write also takes its usual time.
+            return max(GAP_S_MAX, fault.write_s + 2 * PROBE_INTERVAL_S)
+        return GAP_S_MAX
 
     @property
     def terms_max(self) -> int:
@@ -94,6 +100,8 @@ def cases(seed: int) -> list[Case]:
         shift = (rng := random.Random(f"{seed}/{name}/{fault_name}")).random()
         if kind.delays_per_write and name != "items":
             faults = _covering(faults, rng)
+        elif fault_name in _SLOW_NETWORKS:
+            faults += [Fault(fault_name, victim, UNNOTICED_DELAY_MS) for victim in kind.victims(nodes)]
         if fault_name == "link-slow" and needed:
             faults += [Fault(fault_name, activity.last_majority, delay_ms) for delay_ms in DELAYS_MS[:3]]
         for number, fault in enumerate(faults):
