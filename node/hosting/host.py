@@ -68,7 +68,7 @@ class NodeHost:
     ) -> None:
         self.settings, self.metrics = settings, metrics
         self.hybrid_clock = HybridClock(clock)
-        self.memory = NodeWrites(settings.requests_bytes)
+        self.memory = NodeWrites(settings.requests_bytes, settings.proposals_in_flight_max)
         self.transactions = TransactionStatistics(clock.wall_ms)
         self.space = DiskSpace(settings.node_id, clock.monotonic)
         self._known_catalog = KnownCatalog(clock.monotonic())

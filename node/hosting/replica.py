@@ -44,7 +44,6 @@ class Replica:
         hybrid_clock: HybridClock,
         range_slices: RangeSlices,
         disk_reads: DiskReads,
-        proposals_in_flight_max: int,
         cluster: ClusterView,
         wall_ms: Callable[[], int],
         node_writes: NodeWrites,
@@ -66,7 +65,7 @@ class Replica:
         self._disk_reads = disk_reads
         self._cluster = cluster
         self._wall_ms = wall_ms
-        self._writes = WriteQueue(proposals_in_flight_max, node_writes)
+        self._writes = WriteQueue(node_writes)
         self._reads: list[QueuedOperation] = []
         self._own_entries: list[OwnEntry] = []
         self._expiry = ExpirySession()

@@ -150,7 +150,6 @@ class Replicas(dict[int, Replica]):
             parts.hybrid_clock,
             parts.range_slices,
             parts.disk_reads,
-            settings.proposals_in_flight_max,
             parts.cluster,
             parts.clock.wall_ms,
             parts.writes,

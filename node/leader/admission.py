@@ -65,10 +65,12 @@ def order_key(operation: data_pb2.Operation) -> OrderKey:
 class NodeWrites(MemoryBudget):
     """The write budget that the partitions of a node share: memory for requests, and disk bandwidth for their logs."""
 
-    __slots__ = ("index_pace", "large_entry_bytes")
+    __slots__ = ("index_pace", "large_entry_bytes", "operations_max")
 
-    def __init__(self, bytes_max: int) -> None:
+    def __init__(self, bytes_max: int, operations_max: int) -> None:
         super().__init__(bytes_max)
+        # The limit on the queued and uncommitted writes of each partition.
+        self.operations_max = operations_max
         # Bytes of large writes that this node has proposed and not yet committed.
         self.large_entry_bytes = 0
         self.index_pace = IndexPace()
@@ -109,8 +111,7 @@ class WriteQueue:
     release locks, so they are always accepted and go ahead of both lanes.
     """
 
-    def __init__(self, operations_max: int, node: NodeWrites) -> None:
-        self._operations_max = operations_max
+    def __init__(self, node: NodeWrites) -> None:
         self._node = node
         self._counted_bytes = 0
         self._small = _Lane(is_large=False)
@@ -172,7 +173,7 @@ class WriteQueue:
         if operation.kind in URGENT:
             self._take(self._urgent, session, operation, 0)
             return True
-        if self.operations >= self._operations_max or self.held_bytes >= HELD_BYTES_MAX:
+        if self.operations >= self._node.operations_max or self.held_bytes >= HELD_BYTES_MAX:
             return False
         size = len(operation.item) + len(operation.expressions)
         if size < LARGE_BYTES_MIN:

@@ -20,6 +20,7 @@ from simulation.safety.quorums import has_majorities
 from simulation.safety.recoverable import Disks, groups_on, intact_nodes, memberships_on
 from simulation.safety.transactions import leaders_of
 from topology.placement.assignment import REPLICAS
+from topology.settings.cluster import LimitSettings
 
 # Finishing a restart, and detecting and replacing a broken stream, take this long in the simulated environment.
 _RECONNECT_BOUND_S = DRAIN_S + RESTART_S[1][1] + NOTICED_LATE_S[1] + HELLO_TIMEOUT_S + 1.0
@@ -46,8 +47,12 @@ def check_service(cluster: Cluster, faulty: list[Machine], serve: Callable[[floa
     world.run_until(max(world.now, *map(cluster.slowed_until, cluster.machines)))
     # Known limit "Slow leader after a fault".
     leading = {leader.node_id for leader in leaders_of(cluster.machines).values()}
-    world.run_until(world.now + 2 * max(map(cluster.network.longest_delay_s, leading & faulty_ids), default=0.0))
+    delay_s = max(map(cluster.network.longest_delay_s, leading & faulty_ids), default=0.0)
+    if delay_s > cluster.knobs.replication.election_timeout_min_s:
+        world.run_until(world.now + 2 * delay_s)
     world.wait_until_resolved(partial(_missing_link, cluster, faulty), _RECONNECT_BOUND_S * pace, _POLL_S)
+    # A seed's clients can exceed its tiny limit on writes in flight. A partition that then sheds load is not down.
+    _limit_writes(cluster, LimitSettings().proposals_in_flight_max)
     serve(_FIRST_SERVED_BOUND_S * pace)
     terms: dict[int, set[int]] = defaultdict(set)
     placements: dict[int, set[tuple[str, ...]]] = defaultdict(set)
@@ -63,6 +68,13 @@ def check_service(cluster: Cluster, faulty: list[Machine], serve: Callable[[floa
                 raise world.violation(f"group {group_id} went from term {first} to {term} with a majority healed")
         world.run_until(world.now + _PROBE_INTERVAL_S * pace)
         serve((_OUTAGE_BOUND_S - _PROBE_INTERVAL_S) * pace)
+    _limit_writes(cluster, cluster.knobs.proposals_in_flight_max)
+
+
+def _limit_writes(cluster: Cluster, operations_max: int) -> None:
+    for machine in cluster.machines.values():
+        if machine.process is not None:
+            machine.process.host.memory.operations_max = operations_max
 
 
 def _missing_link(cluster: Cluster, faulty: list[Machine]) -> str:

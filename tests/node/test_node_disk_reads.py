@@ -139,7 +139,7 @@ def test_write_that_times_out_on_a_slow_disk_read_succeeds_from_the_cache_on_ret
 
 
 def test_newer_write_does_not_extend_the_timeout_of_an_older_queued_write():
-    queue, session = WriteQueue(operations_max=10, node=NodeWrites(bytes_max=1 << 20)), RouterSession(lambda _: None)
+    queue, session = WriteQueue(NodeWrites(bytes_max=1 << 20, operations_max=10)), RouterSession(lambda _: None)
     for now, key in zip((0.0, 0.4), KEYS, strict=False):
         queue.add(session, increment(key))
         queue.expire_waiting(now)

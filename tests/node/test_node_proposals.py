@@ -19,7 +19,7 @@ URGENT = data_pb2.Operation(kind=data_pb2.TRANSACTION_END)
 
 
 def queue_of(*operations: data_pb2.Operation) -> WriteQueue:
-    writes = WriteQueue(operations_max=100, node=NodeWrites(bytes_max=1 << 30))
+    writes = WriteQueue(NodeWrites(bytes_max=1 << 30, operations_max=100))
     assert all(writes.add(SESSION, operation) for operation in operations)
     assert writes.expire_waiting(0.0) == []
     return writes
