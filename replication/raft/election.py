@@ -208,7 +208,7 @@ class Election:
     def on_timeout_now(self, leader: str, message: Message, *, is_behind: bool) -> bool:
         """Handle a leadership transfer. Returns whether this replica should campaign.
 
-        `is_behind` means that it would have to wait for many disk reads before it could serve.
+        `is_behind` means that it lacks entries, or would have to wait for many disk reads before it could serve.
         """
         if message.term != self._engine.term or leader != self._engine.leader_id:
             return False

@@ -43,6 +43,8 @@ class Follower:
         self.matched_term = 0
         # The last term in which this replica has asked the leader for checksums.
         self._asked_term = 0
+        # The term and the last index of the appends that were ignored after a pre-vote.
+        self._last_ignored = (0, 0)
         # Whether a leader has contradicted a committed entry, and no leader has confirmed this log since.
         self.has_conflict = False
         # Whether a quorum contradicts this log. The replica then ignores all messages, until its host replaces it.
@@ -74,7 +76,13 @@ class Follower:
 
         A rebuilding replica cannot, because it may have seen a later term before it lost its data.
         """
-        return self._engine.follows(leader, term) and not self._journal.is_rebuilding
+        is_following = self._engine.follows(leader, term) and not self._election.ignores_leader(term)
+        return is_following and not self._journal.is_rebuilding
+
+    @property
+    def lacks_ignored_entries(self) -> bool:
+        """Whether the leader may assume that this log has entries which were ignored, and invite it to take over."""
+        return self._last_ignored > (self._engine.term, self._journal.last_index)
 
     def _is_stale(self, leader: str, term: int, sent_at: float) -> bool:
         """Reject a message from the leader of an earlier term, and return whether it was rejected."""
@@ -93,6 +101,7 @@ class Follower:
         engine, journal = self._engine, self._journal
         visible_index = engine.commit_index
         if self._election.ignores_leader(message.term):
+            self._last_ignored = max(self._last_ignored, (message.term, message.index + len(message.entries)))
             return
         if message.is_commit_only and self._has_entry(leader, message):
             engine.commit_up_to(min(message.index, message.commit_index))

@@ -479,19 +479,19 @@ class RaftReplica:
                 self._receive_transfer_message(sender, message)
 
     def _receive_transfer_message(self, sender: str, message: Message) -> None:
-        election, is_behind = self.election, self.blocked_entries > NEARLY_CAUGHT_UP_ENTRIES
+        is_behind = self.blocked_entries > NEARLY_CAUGHT_UP_ENTRIES or self.follower.lacks_ignored_entries
         match message.kind:
             case Kind.TRANSFER_CHECK:
-                election.on_transfer_check(sender, message, is_behind=is_behind)
+                self.election.on_transfer_check(sender, message, is_behind=is_behind)
             case Kind.TRANSFER_POLL:
-                election.on_transfer_poll(sender, message)
+                self.election.on_transfer_poll(sender, message)
             case Kind.TRANSFER_OK:
                 if self.leader is None:
-                    election.on_transfer_poll_ok(sender, message)
+                    self.election.on_transfer_poll_ok(sender, message)
                 elif message.term == self.term:
                     self.leader.electable.add(sender)
             case Kind.TIMEOUT_NOW:
-                if election.on_timeout_now(sender, message, is_behind=is_behind):
+                if self.election.on_timeout_now(sender, message, is_behind=is_behind):
                     self._campaign(is_transfer=True)
             case Kind.TIMEOUT_NOW_REFUSED:
                 if message.term == self.term:

@@ -132,6 +132,34 @@ def test_follower_starts_an_election_early_if_a_candidate_has_a_shorter_log(lone
     assert [message.term for message in lone.take_sent(Kind.PRE_VOTE_REQUEST)] == [4, 4]
 
 
+def grant_a_pre_vote(lone: Lone) -> str:
+    """Let the leader of term 3 go silent, and grant a pre-vote. Return the leader."""
+    lone.append(term=3, index=1, log_term=0, terms=[3])
+    lone.clock.advance(SETTINGS.election_timeout_min_s * 1.01)
+    lone.receive(Kind.PRE_VOTE_REQUEST, term=4, sender="n3", index=2, log_term=3)
+    assert lone.take_sent(Kind.PRE_VOTE_GRANTED)
+    return lone.replica.engine.leader_id
+
+
+def test_repeated_pre_votes_keep_a_follower_from_its_leader_for_only_two_heartbeats(lone: Lone) -> None:
+    leader = grant_a_pre_vote(lone)
+    for _ in range(3):
+        assert not lone.replica.follower.confirms(leader, 3)
+        lone.clock.advance(SETTINGS.heartbeat_s * 0.7)
+        lone.receive(Kind.PRE_VOTE_REQUEST, term=4, sender="n3", index=2, log_term=3)
+    assert lone.replica.follower.confirms(leader, 3)
+
+
+def test_follower_declines_a_transfer_until_it_has_the_entries_that_it_ignored(lone: Lone) -> None:
+    lone.replica.election.may_refuse_temporarily = True
+    leader = grant_a_pre_vote(lone)
+    for response in (Kind.TIMEOUT_NOW_REFUSED, Kind.VOTE_REQUEST):
+        lone.append(term=3, index=2, log_term=3, terms=[3])
+        lone.clock.advance(SETTINGS.heartbeat_s * 2.1)
+        lone.receive(Kind.TIMEOUT_NOW, term=3, sender=leader)
+        assert lone.take_sent(response)
+
+
 def test_follower_delays_its_election_after_granting_a_pre_vote(lone: Lone) -> None:
     lone.append(term=3, index=1, log_term=0, terms=[3])
     lone.clock.advance(SETTINGS.election_timeout_min_s * 1.01)
