@@ -7,6 +7,7 @@ was down. Every node, leader or not, responds with its catalog if that is newer 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from copy import copy
 from typing import Any, Final
 
@@ -15,6 +16,7 @@ import grpc.aio
 
 from node.hosting.host import NodeHost
 from runtime.latency import ROUND_TRIP_S_MAX
+from runtime.tasks import TaskOwner
 from topology.placement.assignment import CATALOG_PARTITION
 from topology.placement.moves import find, holders
 from wire import data_pb2, services
@@ -31,6 +33,15 @@ Call = Callable[..., Awaitable[Any]]
 def _report_stream(channel: grpc.aio.Channel | StreamChannel) -> RepeatedCall:
     encode, decode = data_pb2.NodeReport.SerializeToString, data_pb2.NodeReportReply.FromString
     return RepeatedCall(channel, services.CONTROL_REPORTS, encode, decode)
+
+
+def _report_call(channel: grpc.aio.Channel | UnaryChannel) -> Call:
+    call: Call = channel.unary_unary(
+        services.CONTROL_REPORT,
+        request_serializer=data_pb2.NodeReport.SerializeToString,
+        response_deserializer=data_pb2.NodeReportReply.FromString,
+    )
+    return call
 
 
 class ReportSender:
@@ -52,6 +63,9 @@ class ReportSender:
         self._relayed: dict[str, RepeatedCall] = {}
         self._last_leader = ""
         self._searches = 0
+        self._tasks = TaskOwner()
+        # The nodes that are being asked for a first catalog in the background.
+        self._fetching: set[str] = set()
 
     async def send(self, report: data_pb2.NodeReport) -> data_pb2.NodeReportReply | None:
         """Send a report. Returns the reply if the catalog's leader accepted it, so this node's catalog is current."""
@@ -87,12 +101,7 @@ class ReportSender:
             self._streams[address] = _report_stream(channel)
         if self._host.level >= REPORT_STREAMS_LEVEL:
             return self._streams[address]
-        call: Call = self._channels[address].unary_unary(
-            services.CONTROL_REPORT,
-            request_serializer=data_pb2.NodeReport.SerializeToString,
-            response_deserializer=data_pb2.NodeReportReply.FromString,
-        )
-        return call
+        return _report_call(self._channels[address])
 
     async def _send_to(
         self, node_id: str, address: str, report: data_pb2.NodeReport
@@ -110,22 +119,42 @@ class ReportSender:
         # A slow link may be the only way to the catalog's leader.
         relayed_s = self._detours.round_trip_s.get(node_id, 0.0)
         timeout_s = _CALL_TIMEOUT_S + (relayed_s if report.is_relayed else latencies.round_trip_s([node_id]))
-        if self._host.catalog is None and self._searches:
-            # Pings start only once the node knows the cluster's level, which is in the catalog.
-            timeout_s += ROUND_TRIP_S_MAX
         try:
             reply: data_pb2.NodeReportReply = await call(report, timeout=timeout_s)
         except BROKEN:
             self._detours.suspect(node_id)
+            if self._host.catalog is None and node_id not in self._fetching:
+                self._fetching.add(node_id)
+                self._tasks.start(f"catalog:{node_id}", self._fetch_catalog(node_id, address, report))
             return None
+        if not (self._take_catalog(reply) and reply.accepted):
+            return None
+        self._host.space.update_peers(reply.disks)
+        return reply
+
+    async def _fetch_catalog(self, node_id: str, address: str, report: data_pb2.NodeReport) -> None:
+        """Repeat a report with enough time for a slow link. The search goes on meanwhile, as the node may be down.
+
+        The link's round trip is unknown, because pings start only once the catalog has told the cluster's level.
+        """
+        channel = self._open_channel(address)
+        try:
+            call = self._shape_call(node_id, _report_call(channel))
+            with suppress(*BROKEN):
+                self._take_catalog(await call(report, timeout=_CALL_TIMEOUT_S + ROUND_TRIP_S_MAX))
+        finally:
+            self._fetching.remove(node_id)
+            await channel.close()
+
+    def _take_catalog(self, reply: data_pb2.NodeReportReply) -> bool:
+        """Adopt the reply's catalog, if it has one. Return False if it is from another cluster."""
         if reply.HasField("catalog"):
             if self._host.settings.cluster_id not in ("", reply.catalog.cluster_id):
-                return None
+                return False
             self._host.take_remote_catalog(reply.catalog)
-        if reply.accepted:
-            self._host.space.update_peers(reply.disks)
-        return reply if reply.accepted else None
+        return True
 
     async def close(self) -> None:
+        await self._tasks.close()
         for channel in self._channels.values():
             await channel.close()

@@ -299,6 +299,17 @@ def test_restarted_node_gets_the_catalog_over_slow_links(start: StartCluster) ->
     assert cluster.machines[node].process.host.catalog is not None
 
 
+def test_restarted_node_does_not_wait_long_for_a_silent_replica_of_the_catalog(start: StartCluster) -> None:
+    cluster = start(machines=4, partitions=1)
+    (node,) = (name for name, machine in cluster.machines.items() if 0 not in machine.process.host.replicas)
+    silent = next(name for name in cluster.machines if name not in (node, cluster.leaders()[0]))
+    for peer in cluster.machines.keys() - {node}:
+        cluster.network.cut(peer, node, math.inf if peer == silent else 3.0)
+    cluster.machines[node].crash(power_loss=False, restart_after_s=0.1)
+    cluster.run_for(5.5)
+    assert cluster.machines[node].process.host.catalog is not None
+
+
 # ---------------------------------------------------------------------------------------------- snapshots
 def start_with_lagging_follower(start: StartCluster) -> tuple[ScriptedCluster, str, str, str]:
     """Returns the cluster, the leader, a follower that has just restarted and needs a snapshot, and the third node."""
