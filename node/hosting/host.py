@@ -297,6 +297,7 @@ class NodeHost:
     @stops_process
     def peer_lost(self, peer: str) -> None:
         """Notify the groups that the incoming stream from `peer` has ended."""
+        self.latency_watch.forget(peer)
         self._notify_groups(lambda group: group.peer_lost(peer))
 
     def _notify_groups(self, notify: Callable[[RaftReplica], None]) -> None:

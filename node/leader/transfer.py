@@ -106,12 +106,14 @@ class Transfer:
         return True
 
     def try_hand_over_to(self, now: float, target: str) -> bool:
-        """Start a transfer to a faster voter, unless one is in progress. Return whether it was started.
+        """Start a transfer to a faster voter. Return whether it was started.
 
-        It skips the first step, which a slow link would delay: the target is known to have a majority.
+        It skips the first step, which a slow link would delay: the target is known to have a majority. It replaces a
+        transfer that is still waiting for this leader's slow commits, but no other.
         """
         leader, parts = self._group.leader, self._group.parts
-        if leader is None or self.paused_until or now < self._hand_over_at:
+        waits_for_commits = self._can_commit and not self._is_invited
+        if leader is None or (self.paused_until and not waits_for_commits) or now < self._hand_over_at:
             return False
         leader.electable.add(target)
         # New writes would have to wait behind the shortest backlog anyway.

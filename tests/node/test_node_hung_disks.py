@@ -233,6 +233,34 @@ def test_leader_serves_for_a_moment_after_a_long_hand_over_has_failed():
     assert transfer.try_hand_over_to(105.5, target)
 
 
+def test_slow_leader_hands_over_instead_of_waiting_for_its_commits_in_an_ordinary_transfer():
+    _, slow = with_slow_leader(0.3)
+    group, transfer = slow.host.group(1), slow.host.replicas[1].transfer
+    preferred, faster = group.members.peers
+    transfer.can_check = False
+    transfer.start(100.0, preferred, "it is preferred")
+    assert transfer.paused_until
+    assert not transfer.advance(100.1, is_idle=False)
+    assert transfer.try_hand_over_to(100.2, faster)
+    assert not transfer.try_hand_over_to(100.3, preferred)
+
+
+def test_leader_does_not_wait_for_the_round_trip_of_a_link_whose_responses_are_lost():
+    cluster = QuietCluster()
+    allow_refusing_transfers(cluster)
+    leader = cluster.leader(1)
+    near, far = leader.host.group(1).members.peers
+    cluster.network.slow(far, leader.node_id, math.inf, 3.0)
+    cluster.run(8.0)
+    assert leader.host.group(1).is_leader
+    # The far follower still hears the leader, and so could not elect another.
+    cluster.silence(near)
+    cluster.network.silence(far, leader.node_id)
+    leader.host.peer_lost(far)
+    cluster.run(2.0)
+    assert not leader.host.group(1).is_leader
+
+
 def test_slow_leader_hands_over_as_soon_as_a_report_shows_its_slow_link():
     cluster, slow = with_slow_leader(0.3)
     peers = slow.host.group(1).members.peers
