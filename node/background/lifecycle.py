@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Set
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from runtime.latency import ROUND_TRIP_S_MAX
 from topology.catalog.encryption import is_encrypting
 from topology.placement.assignment import CATALOG_PARTITION
 from topology.settings.vectors import VectorSettings
@@ -192,6 +193,18 @@ class ReportBook:
     entered_at: dict[tuple[int, int], float] = field(default_factory=dict)
     # By partition, the latest replica set that its leaders have reported (node.background.move_steps).
     settled: dict[int, data_pb2.SettledReplicas] = field(default_factory=dict)
+    # By node: an outdated catalog version, and since when the node has reported it despite the responses.
+    behind: dict[str, tuple[int, float]] = field(default_factory=dict)
+
+    def note_response(self, report: data_pb2.NodeReport, now: float, *, has_catalog: bool) -> None:
+        """Record whether the response to a report brings its node a newer catalog."""
+        if not has_catalog:
+            self.behind.pop(report.node_id, None)
+        elif self.behind.get(report.node_id, (-1, now))[0] != report.catalog_version:
+            self.behind[report.node_id] = report.catalog_version, now
+
+    def _misses_responses(self, node_id: str, now: float) -> bool:
+        return node_id in self.behind and now - self.behind[node_id][1] > REPORT_TIMEOUT_S + ROUND_TRIP_S_MAX
 
     def take(self, report: data_pb2.NodeReport, now: float, round_trip_s: float = 0.0) -> bool:
         """Record a report. Return True if it only repeats the node's previous report and needs no action.
@@ -231,9 +244,10 @@ class ReportBook:
     def served_version(self, now: float, *, by_nodes: bool = True) -> int:
         """Return the lowest catalog version among live routers and, if `by_nodes`, nodes. 0 if no node is alive.
 
-        Without `by_nodes`, a request may be waiting, so a slow router is left out like one that does not report.
+        Without `by_nodes`, a request may be waiting, so a slow router is left out like one that does not report. So is
+        a node that reports but receives no responses, because its link is cut in one direction.
         """
-        alive = self.alive(now)
+        alive = [report for report in self.alive(now) if not self._misses_responses(report.node_id, now)]
         if not alive:
             return 0
         # Several nodes report each router, so use the highest version reported for it.

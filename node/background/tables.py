@@ -315,6 +315,7 @@ class TableDaemon:
             latencies = self._host.latency_watch.latencies
             for router in report.routers if report.node_id in latencies.slow else ():
                 router.is_slow = True
+            self._book.note_response(report, self._clock.monotonic(), has_catalog=reply.HasField("catalog"))
             is_known = self._book.take(report, self._clock.monotonic(), latencies.round_trip_s([report.node_id]))
             if not is_known and report.node_id != self._host.settings.node_id:
                 self._wake.set()

@@ -354,3 +354,13 @@ def test_vector_index_created_with_its_table_becomes_active_without_delay(state:
     index = catalog.tables[0].indexes[0]
     index.name, index.vector.dimensions = name, 2
     assert commands_after_backfill(catalog, ReportBook(), 0.0)
+
+
+def test_node_that_reports_but_receives_no_responses_is_not_waited_for_forever():
+    book = ReportBook()
+    for now in range(9):
+        for node_id, version in (("n1", 5), ("n2", 3)):
+            report = data_pb2.NodeReport(node_id=node_id, catalog_version=version)
+            book.note_response(report, now, has_catalog=version < 5)
+            book.take(report, now)
+        assert book.served_version(now) == (3 if now < 7 else 5)
