@@ -20,7 +20,6 @@ from simulation.safety.quorums import has_majorities
 from simulation.safety.recoverable import Disks, groups_on, intact_nodes, memberships_on
 from simulation.safety.transactions import leaders_of
 from topology.placement.assignment import REPLICAS
-from topology.settings.cluster import LimitSettings
 
 # Finishing a restart, and detecting and replacing a broken stream, take this long in the simulated environment.
 _RECONNECT_BOUND_S = DRAIN_S + RESTART_S[1][1] + NOTICED_LATE_S[1] + HELLO_TIMEOUT_S + 1.0
@@ -33,6 +32,7 @@ _PROBE_INTERVAL_S = 0.3
 # the preferred leader allows one more, unless it returns to an earlier placement.
 _NEW_TERMS_MAX = 3
 _POLL_S = 0.1
+_WRITES_IN_FLIGHT_MIN = 64
 _DELAY_S = (0.05, 5.0)
 _STAYS_SLOW_PROBABILITY = 0.4
 
@@ -52,7 +52,9 @@ def check_service(cluster: Cluster, faulty: list[Machine], serve: Callable[[floa
         world.run_until(world.now + 2 * delay_s)
     world.wait_until_resolved(partial(_missing_link, cluster, faulty), _RECONNECT_BOUND_S * pace, _POLL_S)
     # A seed's clients can exceed its tiny limit on writes in flight. A partition that then sheds load is not down.
-    _limit_writes(cluster, LimitSettings().proposals_in_flight_max)
+    # A slow leader keeps the limit, because the seed's tiny append window would make its backlog last for minutes.
+    if not delay_s:
+        _limit_writes(cluster, max(_WRITES_IN_FLIGHT_MIN, cluster.knobs.proposals_in_flight_max))
     serve(_FIRST_SERVED_BOUND_S * pace)
     terms: dict[int, set[int]] = defaultdict(set)
     placements: dict[int, set[tuple[str, ...]]] = defaultdict(set)

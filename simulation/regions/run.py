@@ -122,6 +122,9 @@ class RegionsRun:
         """Describe each way in which the regions have not yet converged."""
         yield from (f"{writers.name} waits for responses" for writers in self.owner.writers if writers.busy_workers)
         first = next(iter(self.owner.replicas.values())).region
+        if not first.table().name:
+            yield f"{first.name} has no table"
+            return
         expected = first.rows(first.table().table_id)
         for name, region in self.regions.items():
             table = region.table()
