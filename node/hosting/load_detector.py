@@ -26,13 +26,13 @@ class LoadDetector:
     def update(self, groups: Mapping[int, RaftReplica], now: float, *, is_slow: bool, is_other_slow: bool) -> None:
         """`is_slow` is about this node, and `is_other_slow` is true while any other node is a slow leader."""
         leaders = {group_id: group.leader for group_id, group in groups.items() if group.leader is not None}
-        if not self._led.issuperset(leaders):
-            self._took_over_at = now
-        self._led = set(leaders)
         if is_other_slow:
             self._other_slow_at = now
-        has_moved = 0 < now - self._other_slow_at < _AFTER_OTHER_LEADER * self._interval_s
-        if is_slow and has_moved and now - self._took_over_at < _AFTER_TAKEOVER * self._interval_s:
+        # Load can have moved here only from a leader that was already slow.
+        if not self._led.issuperset(leaders) and now - self._other_slow_at < _AFTER_OTHER_LEADER * self._interval_s:
+            self._took_over_at = now
+        self._led = set(leaders)
+        if is_slow and not is_other_slow and now - self._took_over_at < _AFTER_TAKEOVER * self._interval_s:
             followers = (leader.replicator.followers.values() for leader in leaders.values())
             backlog_bytes = sum(max([one.in_flight_bytes for one in some], default=0) for some in followers)
             self.is_the_cause |= backlog_bytes >= _BACKLOG_BYTES_MIN

@@ -8,7 +8,6 @@ Invariant: the pause always ends, whether the transfer succeeds, is refused, tim
 
 from __future__ import annotations
 
-from operator import attrgetter
 from typing import Final
 
 from replication.latencies import low
@@ -21,12 +20,11 @@ TRANSFER_CHECK_S: Final = 1.0
 TRANSFER_PAUSE_S: Final = 0.5
 # A leader with a hung disk starts a transfer at most this often, so that it still serves cached items in between.
 HAND_OVER_RETRY_S: Final = 1.0
-# A slow leader pauses at most this much longer to send its backlog.
-_BACKLOG_PAUSE_S_MAX: Final = 5.0
 
 
 class Transfer:
     __slots__ = (
+        "_backlog_from",
         "_can_commit",
         "_checking_until",
         "_group",
@@ -53,6 +51,8 @@ class Transfer:
         self._refused: set[str] = set()
         self._can_commit = True
         self._hand_over_at = 0.0
+        # The first entry that no voter had been sent when the pause was last extended.
+        self._backlog_from = 0
 
     @property
     def is_in_progress(self) -> bool:
@@ -111,22 +111,28 @@ class Transfer:
         It skips the first step, which a slow link would delay: the target is known to have a majority. It replaces a
         transfer that is still waiting for this leader's slow commits, but no other.
         """
-        leader, parts = self._group.leader, self._group.parts
+        leader = self._group.leader
         waits_for_commits = self._can_commit and not self._is_invited
         if leader is None or (self.paused_until and not waits_for_commits) or now < self._hand_over_at:
             return False
         leader.electable.add(target)
-        # New writes would have to wait behind the shortest backlog anyway.
-        followers = (leader.replicator.followers[voter] for voter in self._group.members.other_voters)
-        windows = max(followers, key=attrgetter("next_index")).windows_unsent(
-            self._group.journal.entries, parts.settings
-        )
-        pause_s = TRANSFER_PAUSE_S + min(windows * parts.latencies.round_trip_s([target]), _BACKLOG_PAUSE_S_MAX)
         self._target, self._is_invited, self._can_commit = target, False, False
         self._reason = f"{target} can commit faster"
-        self._checking_until, self.paused_until = 0.0, now + pause_s
-        self._hand_over_at = now + HAND_OVER_RETRY_S
+        self._checking_until, self.paused_until = 0.0, now + TRANSFER_PAUSE_S
+        self._hand_over_at, self._backlog_from = now + HAND_OVER_RETRY_S, 0
         return True
+
+    def _wait_for_backlog(self, now: float, target: str) -> None:
+        """Extend the pause while the shortest backlog shrinks. New writes would have to wait behind it anyway."""
+        group = self._group
+        if group.leader is None:
+            return
+        followers = group.leader.replicator.followers
+        next_index = max([followers[voter].next_index for voter in group.members.other_voters], default=0)
+        if next_index > self._backlog_from:
+            self._backlog_from, is_sent = next_index, next_index > group.journal.last_index
+            window_s = 0.0 if is_sent else group.parts.latencies.round_trip_s([target])
+            self.paused_until = max(self.paused_until, now + window_s + TRANSFER_PAUSE_S)
 
     def _slack_s(self) -> float:
         """Return how much longer each step takes if the leader's majority includes a slow part."""
@@ -152,6 +158,8 @@ class Transfer:
         Returns True when the transfer is over, so that the paused work gets a turn.
         """
         group, refused = self._group, self._group.members.refused_transfer
+        if self._target is not None and not (self._can_commit or self._is_invited):
+            self._wait_for_backlog(now, self._target)
         awaits_response = self._is_invited and refused <= self._refused
         if (is_idle or not self._can_commit) and not awaits_response and now < self.paused_until:
             self._is_invited = any(group.transfer_leadership(voter, self._reason) for voter in self._candidates())

@@ -6,6 +6,7 @@ import math
 from copy import copy
 from dataclasses import replace
 from itertools import count, pairwise, permutations
+from types import SimpleNamespace
 
 import pytest
 from indexing_support import increment, item, operation, put
@@ -13,6 +14,7 @@ from test_node_disk_reads import FAST_S, KEYS, STREAM, SlowDisks, query
 
 from node.background.leaders import CHECK_INTERVAL_S, RETRY_S, SETTLED_S, LeaderDaemon
 from node.base.disk_watch import SLOW_FOR_S
+from node.hosting.load_detector import LoadDetector
 from replication.group import ReplicationSettings
 from runtime.latency import HOLD_S
 from simulation.scripted.quiet import QuietCluster
@@ -163,6 +165,16 @@ def test_leadership_stays_put_once_saturated_links_have_followed_it():
     assert term < term_of(cluster) <= term + 2
 
 
+@pytest.mark.parametrize(("other_slow_at", "is_load"), [(1, True), (3, False)])
+def test_load_explains_slowness_only_if_another_leader_was_slow_before_the_takeover(other_slow_at, is_load):
+    followers = {"n2": SimpleNamespace(in_flight_bytes=1 << 20)}
+    groups = {1: SimpleNamespace(leader=SimpleNamespace(replicator=SimpleNamespace(followers=followers)))}
+    detector = LoadDetector(interval_s=1.0)
+    for now in range(1, 9):
+        detector.update(groups if now >= 2 else {}, now, is_slow=now == 8, is_other_slow=now == other_slow_at)
+    assert detector.is_the_cause == is_load
+
+
 def test_slow_leader_does_not_hand_over_to_a_majority_with_a_replica_that_is_being_rebuilt():
     # With one item in each chunk, the snapshot takes several seconds.
     disks = SlowDisks(read_s=0.001, log_entries_kept=4, snapshot_chunk_bytes=1, snapshot_window_chunks=1)
@@ -224,10 +236,24 @@ def test_slow_leader_hands_over_to_the_follower_without_a_backlog(position):
     assert cluster.leader(1).node_id == peers[1 - position]
 
 
+def test_hand_over_pauses_for_as_long_as_the_backlog_shrinks():
+    cluster, slow = with_slow_leader(0.35, replication=ReplicationSettings(append_bytes_max=1, append_window_entries=2))
+    router, was_paused = cluster.fake_router(slow), False
+    while slow.host.group(1).is_leader and cluster.world.now < 60.0:
+        if slow.host.replicas[1].in_flight < 40:
+            router.submit(put(item(f"new{next(_numbers)}", n=1)))
+        cluster.run(0.015)
+        is_paused = slow.host.replicas[1].transfer.paused_until > 0
+        assert is_paused or not was_paused or not slow.host.group(1).is_leader
+        was_paused |= is_paused
+    assert not slow.host.group(1).is_leader
+
+
 def test_leader_serves_for_a_moment_after_a_long_hand_over_has_failed():
     _, slow = with_slow_leader(0.3)
     transfer, target = slow.host.replicas[1].transfer, min(slow.host.group(1).members.peers)
     assert transfer.try_hand_over_to(100.0, target)
+    assert not transfer.advance(100.0, is_idle=True)
     assert transfer.advance(105.0, is_idle=True)
     assert not transfer.try_hand_over_to(105.1, target)
     assert transfer.try_hand_over_to(105.5, target)
