@@ -30,6 +30,8 @@ if os.getppid() == node:
         os.kill(node, signal.SIGCONT)
 """
 _helpers: set[subprocess.Popen[bytes]] = set()
+# A helper can stop the process before it has been added to `_helpers`.
+_starting = threading.Lock()
 
 
 class FileSizeLimit:
@@ -55,15 +57,16 @@ def kill_process() -> None:
 def pause_process(seconds: float) -> None:
     """Suspend the whole process for `seconds`. Returns immediately; the pause begins once the helper process runs."""
     arguments = [sys.executable, "-I", "-S", "-c", _PAUSE, str(os.getpid()), str(seconds)]
-    # The helper of a pause that was resumed from outside would otherwise end this pause early.
-    for earlier in list(_helpers):
-        _helpers.discard(earlier)
-        earlier.kill()
 
     def pause() -> None:
-        # Use a new session, so that Ctrl-C in the terminal cannot kill the helper while the node is suspended.
-        helper = subprocess.Popen(arguments, start_new_session=True, stdin=subprocess.DEVNULL)
-        _helpers.add(helper)
+        with _starting:
+            # The helper of a pause that was resumed from outside would otherwise end this pause early.
+            for earlier in list(_helpers):
+                _helpers.discard(earlier)
+                earlier.kill()
+            # Use a new session, so that Ctrl-C in the terminal cannot kill the helper while the node is suspended.
+            helper = subprocess.Popen(arguments, start_new_session=True, stdin=subprocess.DEVNULL)
+            _helpers.add(helper)
         if helper.wait() and helper in _helpers:
             log.error("pause_failed", status=helper.returncode)
         _helpers.discard(helper)

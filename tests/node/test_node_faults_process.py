@@ -20,9 +20,14 @@ ROOT = Path(__file__).parents[2]
 WAIT_S = 30
 # Runs one command per input line: it injects a fault, or prints a line to show that it is running.
 PROGRAM = """
-import sys
+import subprocess, sys, time
 from node.faults.process import kill_process, pause_process
+class SlowPopen(subprocess.Popen):
+    def __init__(self, *arguments, **options):
+        super().__init__(*arguments, **options)
+        time.sleep(0.5)
 commands = {
+    "start helpers slowly": lambda: setattr(subprocess, "Popen", SlowPopen),
     "pause": lambda: pause_process(1.0),
     "pause long": lambda: pause_process(600.0),
     "kill": kill_process,
@@ -77,6 +82,8 @@ def test_killing_a_paused_process_leaves_no_helper_process_behind() -> None:
 
 def test_repeated_pauses_leave_no_child_processes_behind() -> None:
     with faulty_process() as process:
+        # The first helper then stops the process before the process knows of it.
+        send_command(process, "start helpers slowly")
         send_command(process, "pause long")
         observed = psutil.Process(process.pid)
         wait_until(lambda: observed.status() == psutil.STATUS_STOPPED, timeout_s=WAIT_S, what="the process has stopped")
