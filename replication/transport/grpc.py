@@ -340,8 +340,8 @@ class PeerService:
             return
         # Set this before any await, so that the newer of two simultaneous connections wins.
         self._epochs[sender] = epoch
-        yield replication_pb2.PeerAck(accepted=True, epoch=epoch, level=LEVEL)
         try:
+            yield replication_pb2.PeerAck(accepted=True, epoch=epoch, level=LEVEL)
             await direct.for_each(frames, partial(self._deliver, sender, epoch))
         except _Superseded:
             return

@@ -266,6 +266,28 @@ def test_both_peers_are_notified_when_the_connecting_peer_stops() -> None:
     run(scenario)
 
 
+def test_peer_is_lost_if_its_stream_ends_while_the_hello_is_acknowledged() -> None:
+    async def frames() -> AsyncIterator[replication_pb2.PeerFrame]:
+        yield replication_pb2.PeerFrame(hello={"node_id": "n1", "target": "n2", "cluster_id": CLUSTER, "epoch": 1})
+
+    async def scenario() -> None:
+        events = Events()
+        service = PeerService(
+            node_id="n2",
+            cluster_id=CLUSTER,
+            peers=frozenset({"n1"}),
+            events=events,
+            count_frame=lambda: None,
+            broken=lambda _: None,
+        )
+        acks = service.pipe(frames(), None)
+        assert (await anext(acks)).accepted
+        await acks.aclose()
+        assert events.link_events == ["lost n1"]
+
+    run(scenario)
+
+
 def test_client_peer_reconnects_after_the_server_peer_restarts() -> None:
     async def scenario() -> None:
         events = Events()
