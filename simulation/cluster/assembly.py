@@ -181,6 +181,8 @@ class Cluster:
             replicas = [host.group(group_id) for host in holders]
             if any(replica.journal.is_rebuilding for replica in replicas):
                 return f"a replica of group {group_id} is being rebuilt"
+            if any(replica.follower.has_conflict for replica in replicas):
+                return f"a replica of group {group_id} contradicts its leader"
             if any(replica.follower.snapshot.is_active for replica in replicas):
                 return f"a replica of group {group_id} has a partial snapshot"
             if sum(replica.is_ready_leader for replica in replicas) != 1:

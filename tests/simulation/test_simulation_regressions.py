@@ -561,6 +561,15 @@ def test_cluster_is_not_idle_while_a_snapshot_is_partly_received(start_cluster: 
     assert "has a partial snapshot" in cluster.pending_work()
 
 
+def test_cluster_is_not_idle_while_a_conflict_is_unresolved(start_cluster: StartCluster) -> None:
+    """Two different logs can have the same length, and a slow sync can delay the follower's report of the conflict."""
+    cluster = start_cluster()
+    follower = next(machine for node, machine in cluster.machines.items() if node != cluster.leaders()[1]).process
+    group = follower.host.group(1)
+    group.follower._report_conflict(group.leader_id, group.commit_index)
+    assert "contradicts its leader" in cluster.pending_work()
+
+
 def test_new_leader_discards_its_partly_received_snapshot(start_cluster: StartCluster) -> None:
     cluster = start_cluster(partitions=1)
     sender = cluster.leaders()[1]
