@@ -34,6 +34,12 @@ class TransactionPort(SubmitPort, Protocol):
         ...
 
 
+def _is_unevaluated(response: data_pb2.TransactionAnswer) -> bool:
+    """Whether a partition voted no without a reason, as it does when a leader has presumed this router dead."""
+    is_no = response.vote == data_pb2.VOTE_NO and response.token == data_pb2.TOKEN_FREE
+    return is_no and all(result.status == data_pb2.OK for result in response.actions)
+
+
 class _Vote(Pending):
     """Requests one partition's vote."""
 
@@ -342,15 +348,14 @@ class _WriteTransaction:
         """End the attempt after a partition has voted no.
 
         If the idempotency token was already in use, report that or the earlier result. Otherwise report the actions
-        that failed. If no action failed, retry the transaction.
+        that failed. If no action failed, or the token has not been checked, retry the transaction.
         """
         votes = self._votes
-        results = {result.id: result for response in votes.values() for result in response.actions}
-        is_token_free = all(response.token == data_pb2.TOKEN_FREE for response in votes.values())
-        if is_token_free and all(result.status == data_pb2.OK for result in results.values()):
-            # The no vote came only from a leader that presumed this router dead.
+        is_token_unchecked = self._token is not None and _is_unevaluated(votes[self._partitions[0]])
+        if is_token_unchecked or all(_is_unevaluated(one) for one in votes.values() if one.vote == data_pb2.VOTE_NO):
             self._retry()
             return
+        results = {result.id: result for response in votes.values() for result in response.actions}
         self._release_locks()
         for response in votes.values():
             if response.token == data_pb2.TOKEN_DONE:

@@ -193,6 +193,25 @@ def test_retried_transaction_succeeds_once_the_first_attempt_is_fully_applied(po
     assert port.ending is Ending.REPEATED
 
 
+@pytest.mark.parametrize("vote", [NO, data_pb2.VOTE_FORGOTTEN], ids=["router presumed dead", "id too old"])
+def test_failed_condition_does_not_cancel_a_transaction_whose_token_was_not_checked(port: Port, vote: int) -> None:
+    write(port, TOKEN)
+    port.vote(2, NO, actions=failed(position=1))
+    port.vote(1, vote)
+    assert port.ending is None
+    port.vote(2, NO, actions=failed(position=1))
+    port.vote(1, NO, **token_done())
+    assert (port.end(partition=1), port.end(partition=2), port.ending) == (NOW - 5, NOW - 5, Ending.REPEATED)
+
+
+@pytest.mark.parametrize("first_vote", [{"vote": YES}, {"vote": NO, "actions": failed(position=0)}])
+def test_failed_condition_cancels_a_transaction_whose_token_is_unused(port: Port, first_vote: dict) -> None:
+    write(port, TOKEN)
+    port.vote(2, NO, actions=failed(position=1))
+    port.vote(1, **first_vote)
+    assert port.ending is Ending.CANCELLED
+
+
 def test_retry_reports_an_unknown_outcome_if_the_first_attempt_is_unconfirmed(port: Port) -> None:
     write(port, TOKEN)
     port.vote(1, NO, **token_done())
