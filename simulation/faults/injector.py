@@ -415,7 +415,13 @@ class Faults:
         group_id = self._randomness.choice(list(process.host.replicas))
         peers = process.host.group(group_id).members.peers
         target = self._randomness.choice((None, *(peer for peer in self._nodes if peer in peers)))
-        process.post(lambda: process.host.start_transfer(group_id, target))
+
+        def start() -> None:
+            # A paused process runs this later, and may have deleted the replica by then.
+            if group_id in process.host.replicas:
+                process.host.start_transfer(group_id, target)
+
+        process.post(start)
         if self._randomness.random() < 0.5:
             # Isolate the old leader, so that it does not learn who took over.
             self._world.at(self._randomness.uniform(*AFTER_TRANSFER_S), lambda: self._isolate_node(machine.node_id))
