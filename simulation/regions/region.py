@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import random
 
-from node.machine.state import PartitionState
 from simulation.base.index_rows import schema_of
 from simulation.base.knobs import Knobs, with_operators
 from simulation.base.table import TABLE_KEY
@@ -111,17 +110,12 @@ class Region:
         catalog = self.cluster.newest_catalog() or catalog_pb2.Catalog()
         return next((table for table in catalog.tables if table.name == TABLE), catalog_pb2.Table())
 
-    def states(self) -> dict[int, PartitionState]:
-        """Return, for each partition, the state of the running replica that has applied the most."""
-        held = [pair for process in self.context.processes() for pair in process.data_states().items()]
-        return dict(sorted(held, key=lambda pair: pair[1].applied_time))
-
     def rows(self, table_id: int) -> dict[bytes, bytes]:
         """Return a table's rows for comparison between regions. Raises Violation if a key has the wrong hash.
 
         Each region's table may hash keys differently, so the keys are rehashed with the common `TABLE_KEY`.
         """
-        rows = {key: row for state in self.states().values() for key, row in state.rows_after(table_id, b"")}
+        rows = {key: row for state in self.context.states().values() for key, row in state.rows_after(table_id, b"")}
         schema = schema_of(self.table())
         if foreign := [key for key in rows if schema.rehashed(key) != key]:
             raise self.cluster.world.violation(f"keys have the hash of another table: {foreign}")

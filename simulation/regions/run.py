@@ -147,7 +147,7 @@ class RegionsRun:
                 yield f"{region.name} still lists {member.region}"
         if not self.plan.is_strong:
             yield from self.versions.wrong_winners(region)
-        for state in region.states().values() if self.plan.has_short_horizon else ():
+        for state in region.context.states().values() if self.plan.has_short_horizon else ():
             for outbox in state.history.outboxes.values():
                 for key, version in state.rows_after(outbox.stream_id, b""):
                     yield f"{region.name} keeps version {version.hex()} of {name_of(key)}"
@@ -155,7 +155,7 @@ class RegionsRun:
     def _pending_cluster_work(self) -> Iterator[str]:
         for name, region in self.regions.items():
             table = region.table()
-            if pending_work := region.cluster.pending_work() or "".join(differences_in(table, region.states())):
+            if pending_work := region.cluster.pending_work() or "".join(differences_in(table, region.context.states())):
                 yield f"{name}: {pending_work}"
 
     def _check_histories(self) -> None:

@@ -23,7 +23,6 @@ from simulation.base.table import key_item
 from simulation.cluster.client import ClientResponse, RequestOutcome
 from simulation.cluster.process import newest_catalog
 from simulation.safety.replay import LogReplay
-from simulation.safety.transactions import leaders_of
 from simulation.workloads.base import key_schema, table_shape
 from simulation.workloads.transfers import TOTAL, Account, Transfers, balance_of
 from wire import catalog_pb2
@@ -212,8 +211,7 @@ class Backups(Transfers):
 
     def check(self) -> None:
         """Compare each restored table with a replay of the logs. Call it only when no transaction is open."""
-        leaders = leaders_of(self.context.machines)
-        states = {group_id: leader.host.replicas[group_id].state for group_id, leader in leaders.items() if group_id}
+        states = self.context.states()
         for name, moment_ms in self.restored.items():
             table = self._catalog_table(name)
             rows = {key: record for state in states.values() for key, record in state.rows_after(table.table_id, b"")}

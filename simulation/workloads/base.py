@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
+from node.machine.state import PartitionState
 from simulation.base.knobs import ROUTERS, Fault, Knobs
 from simulation.base.world import World
 from simulation.cluster.client import ClientResponse, Clients, RequestOutcome
@@ -53,6 +54,11 @@ class WorkloadContext:
 
     def processes(self) -> list[Process]:
         return [one.process for one in self.machines.values() if one.process is not None and not one.is_faulty]
+
+    def states(self) -> dict[int, PartitionState]:
+        """Return, for each partition, the state of the running replica that has applied the most."""
+        held = [pair for process in self.processes() for pair in process.data_states().items()]
+        return dict(sorted(held, key=lambda pair: pair[1].applied_time))
 
 
 class Workload:

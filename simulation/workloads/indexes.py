@@ -224,13 +224,11 @@ class Indexes(Registers):
         """Check that every index matches the items exactly. One replica per partition suffices, since all are equal."""
         table = self._newest_table()
         assert table is not None, "at rest it is there"
-        processes = self.context.processes()
-        states = {group_id: state for process in processes for group_id, state in process.data_states().items()}
-        differences = differences_in(table, states)
+        differences = differences_in(table, self.context.states())
         if differences:
             raise self.violation("; ".join(differences))
         gone = self._seen_indexes.keys() - {index.index_id for index in table.indexes}
-        for process in processes:
+        for process in self.context.processes():
             for state in process.data_states().values():
                 for index_id in sorted(gone):
                     left = list(state.rows_after(index_id, b""))

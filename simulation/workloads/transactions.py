@@ -359,8 +359,7 @@ class Transactions(Workload):
         catalog = newest_catalog(self.context.machines.values())
         assert catalog is not None, "at rest there is one"
         table = next(table for table in catalog.tables if table.name == INDEXED)
-        states = {group_id: state for one in self.context.processes() for group_id, state in one.data_states().items()}
-        differences = differences_in(table, states)
+        differences = differences_in(table, self.context.states())
         if differences:
             raise self.violation("; ".join(differences))
 

@@ -283,7 +283,7 @@ class BackupsWithGlobalIndex(Backups):
 
 
 @pytest.mark.slow
-def test_restore_checker_ignores_temporary_indexes(
+def test_restore_checker_ignores_temporary_indexes_and_missing_leaders(
     start_cluster: StartCluster,
 ) -> None:
     """The workload notes the source's indexes while encryption is replacing one of them with a hidden copy."""
@@ -303,6 +303,10 @@ def test_restore_checker_ignores_temporary_indexes(
 
     cluster.complete(workload.finish())
     assert workload.restored
+    workload.check()
+    # A hand-over can begin during the final reads, so the check must not need a leader.
+    cluster.machines[cluster.leaders()[1]].process.host.start_transfer(1, None)
+    cluster.run_until(lambda: 1 not in cluster.leaders())
     workload.check()
 
 
