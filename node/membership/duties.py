@@ -63,9 +63,7 @@ class MembershipDuties:
             return
         if own.disk_id and own.address != host.settings.address:
             report.address = host.settings.address
-        # While a move leads here, a replica could be opened before the catalog's leader acts on this report.
-        is_leaving = own.state == catalog_pb2.NODE_LEAVING
-        report.holds_nothing = is_leaving and not host.replicas and not nodes.held_by(catalog, own.id)
+        report.holds_nothing = own.state == catalog_pb2.NODE_LEAVING and not host.replicas
         report.wants_to_leave = self.wants_to_leave
         if self.is_changing:
             for partition in catalog.partitions:

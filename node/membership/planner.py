@@ -40,6 +40,8 @@ class Planner:
         self._planned_at: float | None = None
         self._silent_s: dict[str, float] = {}
         self._uninformed_s: dict[str, float] = {}
+        # For each leaving node, the version since which the catalog has assigned no partition to it.
+        self._unassigned_since: dict[str, int] = {}
 
     def commands(
         self, catalog: pb.Catalog, reports: Iterable[data_pb2.NodeReport], connected: Set[str], now: float
@@ -50,6 +52,7 @@ class Planner:
         if catalog.level < MEMBERSHIP_LEVEL:
             return []
         latest = {report.node_id: report for report in reports}
+        removals = self._removals(catalog, latest)
         silent = [node.id for node in catalog.nodes if node.id not in latest]
         self._silent_s = {node_id: self._silent_s.get(node_id, 0.0) + step_s for node_id in silent}
         is_changing = balance.has_work(catalog)
@@ -68,7 +71,8 @@ class Planner:
             zones = {node.az for node in catalog.nodes if self._silent_s.get(node.id, 0.0) < ZONE_TIMEOUT_S}
             if cancellations := balance.cancel_moves_into_outage(catalog, zones, leaderless):
                 return cancellations
-        changes = [*self._losses(catalog), *_reported_changes(catalog, latest), *_disk_changes(catalog, latest, sizes)]
+        changes = [*self._losses(catalog), *_reported_changes(catalog, latest), *removals]
+        changes += _disk_changes(catalog, latest, sizes)
         commands = [pb.CatalogCommand(change_node=change) for change in changes]
         if commands := [command for command in commands if not refusal(catalog, command)]:
             return commands
@@ -83,6 +87,22 @@ class Planner:
             leaderless=leaderless,
             failed_receivers=self._stalls.failed_receivers(),
         )
+
+    def _removals(self, catalog: pb.Catalog, latest: Mapping[str, data_pb2.NodeReport]) -> list[pb.ChangeNode]:
+        """Return the changes that drop the leaving nodes which are lost or empty.
+
+        After a cancelled move, a node can still be a voter of a partition that does not list it. It can also open the
+        replica at any time until it learns of the cancellation, so its earlier reports prove nothing.
+        """
+        before, self._unassigned_since, removals = self._unassigned_since, {}, []
+        for node in catalog.nodes:
+            if node.state == pb.NODE_LEAVING and not nodes.held_by(catalog, node.id):
+                since = self._unassigned_since[node.id] = before.get(node.id, catalog.version)
+                report = latest.get(node.id)
+                is_empty = node.lost if report is None else report.holds_nothing and report.catalog_version >= since
+                if is_empty:
+                    removals.append(pb.ChangeNode(node_id=node.id, change=pb.FORGET_NODE))
+        return removals
 
     def _losses(self, catalog: pb.Catalog) -> list[pb.ChangeNode]:
         present = [node for node in catalog.nodes if not node.lost]
@@ -111,10 +131,6 @@ def _reported_changes(catalog: pb.Catalog, latest: Mapping[str, data_pb2.NodeRep
                 yield pb.ChangeNode(node_id=node.id, change=pb.SET_NODE_ADDRESS, address=report.address)
             if report.wants_to_leave and node.state != pb.NODE_LEAVING:
                 yield pb.ChangeNode(node_id=node.id, change=pb.REMOVE_NODE)
-        # After a cancelled move, a node can still be a voter of a partition that does not list it.
-        is_empty = node.lost if report is None else report.holds_nothing
-        if node.state == pb.NODE_LEAVING and is_empty:
-            yield pb.ChangeNode(node_id=node.id, change=pb.FORGET_NODE)
 
 
 def _disk_changes(

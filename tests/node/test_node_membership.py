@@ -138,8 +138,21 @@ class TestPlanner:
         leader = Leader(cluster := ChangingCatalog("abca"))
         leader.run(20, n1={"wants_to_leave": True})
         assert (cluster.state_of("n1"), cluster.loads()["n1"]) == ("leaving", 0)
-        leader.run(1, n1={"holds_nothing": True})
+        leader.run(1, n1={"holds_nothing": True, "catalog_version": cluster.state.version})
         assert cluster.node_ids == {"n2", "n3", "n4"}
+
+    def test_report_from_before_a_cancelled_move_does_not_remove_the_destination(self) -> None:
+        """The node may have opened the replica since it reported that it was empty."""
+        leader = Leader(cluster := ChangingCatalog())
+        cluster.add("a")
+        assert cluster.move(1, "n4", "n2", "n3").outcome == pb.CATALOG_OK
+        cluster.change("n4", pb.REMOVE_NODE)
+        report = {"holds_nothing": True, "catalog_version": cluster.state.version}
+        leader.run(20, n4=report)
+        assert "n4" in cluster.node_ids
+        assert (cluster.state_of("n4"), cluster.loads()["n4"]) == ("leaving", 0)
+        leader.run(1, n4=report | {"catalog_version": cluster.state.version})
+        assert "n4" not in cluster.node_ids
 
     def test_refused_node_removal_does_not_block_updates_to_other_nodes(self) -> None:
         leader = Leader(cluster := ChangingCatalog())

@@ -277,22 +277,3 @@ def test_replica_move_is_undone_if_cancelled_just_as_it_completes() -> None:
     cluster.move("n1", "n2", "n3")
     cluster.until(lambda: cluster.is_on("n1", "n2", "n3"), "the move is undone")
     assert cluster.read("k39") == "v" * 40
-
-
-def test_leaving_node_does_not_report_that_it_is_empty_while_a_replica_may_still_arrive() -> None:
-    """The report may be used after the move has been cancelled, when the node has already opened the replica."""
-    cluster = MovingCluster()
-    cluster.catalog.apply(pb.CatalogCommand(set_level=pb.SetLevel(level=LEVEL)))
-
-    def holds_nothing() -> bool:
-        host, report = cluster.host("n4"), data_pb2.NodeReport()
-        host.take_remote_catalog(cluster.catalog.catalog)
-        MembershipDuties(host, NO_DISK, lambda: None).add_to(report)
-        assert not host.replicas
-        return report.holds_nothing
-
-    cluster.move("n1", "n2", "n4")
-    cluster.catalog.apply(pb.CatalogCommand(change_node=pb.ChangeNode(node_id="n4", change=pb.REMOVE_NODE)))
-    assert not holds_nothing()
-    cluster.move("n1", "n2", "n3")
-    assert holds_nothing()

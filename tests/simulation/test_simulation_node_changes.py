@@ -10,7 +10,6 @@ from defect_support import Defect, Patch, assert_detected, name_of
 
 from node.hosting import node_directory
 from node.membership import planner
-from node.membership.duties import MembershipDuties
 from simulation import run
 from simulation.base.knobs import Fault, NodeChange, draw_knobs, with_node_changes
 from simulation.base.log_events import captured_logs
@@ -19,7 +18,7 @@ from simulation.base.world import World
 from simulation.faults.node_changes import run_while_shrinking
 from topology.placement import nodes
 from topology.settings.cluster import MembershipSettings
-from wire import catalog_pb2, data_pb2
+from wire import catalog_pb2
 
 pytestmark = [pytest.mark.simulation, pytest.mark.timeout(240)]
 
@@ -78,17 +77,16 @@ def keep_the_nodes_only_in_memory(patch: Patch) -> None:
 
 def remove_a_node_that_still_has_replicas(patch: Patch) -> None:
     """A leaving node is removed from the catalog before it is empty."""
-    original = MembershipDuties.add_to
 
-    def add_to(self: MembershipDuties, report: data_pb2.NodeReport) -> None:
-        original(self, report)
-        report.holds_nothing = True
+    def removals(_self: planner.Planner, catalog: catalog_pb2.Catalog, _latest: object) -> list[catalog_pb2.ChangeNode]:
+        leaving = [node.id for node in catalog.nodes if node.state == catalog_pb2.NODE_LEAVING]
+        return [catalog_pb2.ChangeNode(node_id=node_id, change=catalog_pb2.FORGET_NODE) for node_id in leaving]
 
     def forget(catalog: catalog_pb2.Catalog, node: catalog_pb2.Node) -> None:
         catalog.former_nodes.append(node.id)
         catalog.nodes.remove(node)
 
-    patch.setattr(MembershipDuties, "add_to", add_to)
+    patch.setattr(planner.Planner, "_removals", removals)
     patch.setattr(nodes, "_forget", forget)
 
 
