@@ -183,12 +183,12 @@ class LatencyWatch:
             return None
         own_s = self.latencies.commit_s(self._node_id, group.members.quorums, low)
         own_s = max(0.0 if own_s == math.inf else own_s, overdue_sync_s)
-        seconds, reports = self._other_leaders(group), self.latencies.reports
+        seconds, reports, journal = self._other_leaders(group), self.latencies.reports, group.journal
         faster = [
             voter
             for voter in group.members.transfer_candidates
             if own_s > slow_above_s(seconds[voter])
-            and leader.replicator.followers[voter].is_nearly_all_sent(group.journal.last_index)
+            and leader.replicator.followers[voter].is_nearly_all_sent(journal.first_index, journal.last_index)
             and self._is_report_current(voter, seconds[voter], now)
         ]
         # A node whose reads stall would soon pass the leadership back.

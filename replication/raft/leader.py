@@ -308,11 +308,12 @@ class Leader:
             return changed
         if node == self._parts.self_id:
             return Refusal.IS_LEADER
-        followers = self.replicator.followers
+        followers, journal = self.replicator.followers, self._journal
         since = self._parts.monotonic() - self._parts.settings.election_timeout_max_s
         healthy = {peer for peer, progress in followers.items() if progress.is_trusted and progress.contact_at > since}
         if change.kind is ChangeKind.PROMOTE and not (
-            node in healthy and followers[node].may_be_promoted(membership.index, self._journal.last_index)
+            node in healthy
+            and followers[node].may_be_promoted(membership.index, journal.first_index, journal.last_index)
         ):
             return Refusal.BEHIND
         if not changed.is_quorum((self._parts.self_id, *healthy)):

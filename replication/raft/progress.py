@@ -55,13 +55,16 @@ class Progress:
         # The last index, size and send time of each unacknowledged append.
         self._in_flight: deque[tuple[int, int, float]] = deque()
 
-    def is_nearly_caught_up(self, last_index: int) -> bool:
-        is_streaming = self.is_trusted and not self.is_probing
-        return is_streaming and last_index - self.acknowledged_index <= NEARLY_CAUGHT_UP_ENTRIES
+    def _follows_log(self, first_index: int) -> bool:
+        """Whether appends can bring the follower up to date. Otherwise it may need a snapshot, however close it is."""
+        return self.is_trusted and not self.is_probing and self.next_index > first_index
 
-    def is_nearly_all_sent(self, last_index: int) -> bool:
+    def is_nearly_caught_up(self, first_index: int, last_index: int) -> bool:
+        return self._follows_log(first_index) and last_index - self.acknowledged_index <= NEARLY_CAUGHT_UP_ENTRIES
+
+    def is_nearly_all_sent(self, first_index: int, last_index: int) -> bool:
         """Like `is_nearly_caught_up`, but counts the entries in flight, of which a slow link has many."""
-        return self.is_trusted and not self.is_probing and last_index - self.next_index < NEARLY_CAUGHT_UP_ENTRIES
+        return self._follows_log(first_index) and last_index - self.next_index < NEARLY_CAUGHT_UP_ENTRIES
 
     def windows_unsent(self, log: Sequence[LogEntry], settings: ReplicationSettings) -> int:
         """Return how many times the window must be filled to send the rest of `log`. Each takes a round trip."""
@@ -69,13 +72,13 @@ class Progress:
         windows = max(len(sizes) / settings.append_window_entries, sum(sizes) / settings.append_window_bytes)
         return min(len(sizes), math.ceil(windows))
 
-    def may_be_promoted(self, membership_index: int, last_index: int) -> bool:
+    def may_be_promoted(self, membership_index: int, first_index: int, last_index: int) -> bool:
         """Whether this learner is nearly caught up, and has synced the membership entry that lists it.
 
         Without that entry, a power cut could leave the replica with no record of being a member. Its node would then
         delete it as a replica that the catalog does not list, while the group depends on its vote.
         """
-        return self.acknowledged_index >= membership_index and self.is_nearly_caught_up(last_index)
+        return self.acknowledged_index >= membership_index and self.is_nearly_caught_up(first_index, last_index)
 
     def is_window_full(self, settings: ReplicationSettings) -> bool:
         return (

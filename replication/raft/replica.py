@@ -139,7 +139,7 @@ class RaftReplica:
     def is_nearly_caught_up(self, peer: str) -> bool:
         """Whether this replica leads, and a transfer to `peer` would pause writes only for a moment."""
         progress = self._followers().get(peer)
-        return progress is not None and progress.is_nearly_caught_up(self.journal.last_index)
+        return progress is not None and progress.is_nearly_caught_up(self.journal.first_index, self.journal.last_index)
 
     def is_peer_rebuilding(self, peer: str) -> bool:
         """Whether this replica leads, and `peer` has reported a lost disk and has not been rebuilt yet."""

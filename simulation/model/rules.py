@@ -127,7 +127,7 @@ def may_promote(learner: Log, leader: Log) -> bool:
     index = learner.index if leader.contains(learner) else 0
     progress = Progress("learner", index + 1, 0.0)
     progress.accepted(index)
-    return progress.may_be_promoted(leader.membership.index, last_index=index)
+    return progress.may_be_promoted(leader.membership.index, first_index=0, last_index=index)
 
 
 def _split_record(entry: Log) -> log_pb2.Split:

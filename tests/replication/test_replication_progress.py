@@ -148,3 +148,15 @@ def test_last_acknowledged_time_never_decreases_when_responses_are_reordered() -
     for sent_at in (3.0, 5.0, 4.0):
         progress.responded(6.0, echoed_sent_at=sent_at)
     assert progress.echoed_sent_at == 5.0
+
+
+@pytest.mark.parametrize(
+    ("first_index", "is_close"), [(20, True), (21, False)], ids=["entries kept", "entries dropped"]
+)
+def test_follower_that_needs_another_snapshot_is_not_nearly_caught_up(first_index: int, is_close: bool) -> None:
+    """As a voter or as the next leader, it would stop the writes until that snapshot has arrived."""
+    progress = Progress("n2", 21, now=0.0)
+    progress.accepted(20)
+    assert progress.is_nearly_caught_up(first_index, last_index=25) is is_close
+    assert progress.is_nearly_all_sent(first_index, last_index=25) is is_close
+    assert progress.may_be_promoted(10, first_index, last_index=25) is is_close
