@@ -2,7 +2,8 @@
 
 Invariant: a transfer briefly pauses writes, so it starts only after the target has been connected and caught up for
 SETTLED_S, and is retried at most every RETRY_S. A new group on a node without routers has no writes to pause, so its
-first leader skips the SETTLED_S wait. A transfer also waits until the routers can reach the target.
+first leader skips the SETTLED_S wait. A transfer also waits until the routers can reach the target, and until
+its backlog fits into one round trip.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from collections.abc import Callable
 
 from node.background.move_steps import preferred_leader
 from node.hosting.host import NodeHost
+from replication.raft.replica import RaftReplica
 from runtime.clock import Clock
 from runtime.logs import get_logger
 from topology.placement.assignment import CATALOG_PARTITION
@@ -26,6 +28,12 @@ QUIET_INTERVAL_S = 0.5
 SETTLED_S = 2.0
 # The delay before a failed transfer is retried.
 RETRY_S = 5.0
+
+
+def has_backlog(group: RaftReplica, peer: str) -> bool:
+    """Whether sending `peer` the rest of the log takes several round trips, and so may outlast a transfer's pause."""
+    progress = None if group.leader is None else group.leader.replicator.followers.get(peer)
+    return progress is not None and progress.windows_unsent(group.journal.entries, group.parts.settings) > 1
 
 
 class LeaderDaemon:
@@ -96,7 +104,7 @@ class LeaderDaemon:
             since = self._settled_since.setdefault(group_id, now)
             is_unused = group.term == 1 and not self._host.sessions
             is_due = (is_unused or now - since >= SETTLED_S) and now >= self._not_before.get(group_id, 0.0)
-            if is_due and self._routers_reach(preferred):
+            if is_due and self._routers_reach(preferred) and not has_backlog(group, preferred):
                 log.info("leadership_hand_over", partition=group_id, target=preferred)
                 self._not_before[group_id] = now + RETRY_S
                 self._host.start_transfer(group_id, preferred, f"{preferred} is the preferred leader", is_optional=True)

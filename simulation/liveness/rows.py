@@ -17,7 +17,7 @@ import orjson
 
 from dynamo.streams.names import sequence_number
 from node.background.expiry import expiring_tables, sweep_slice
-from node.background.leaders import RETRY_S, SETTLED_S
+from node.background.leaders import RETRY_S, SETTLED_S, has_backlog
 from node.background.lifecycle import BEING_BUILT, REPORT_TIMEOUT_S, unsettled_tables
 from node.background.move_steps import preferred_leader
 from node.machine.stream import StreamRecords
@@ -109,10 +109,12 @@ def _rebuilds(view: ClusterSnapshot) -> Samples:
 
 def _hand_overs(view: ClusterSnapshot) -> Samples:
     for one in view.partitions:
-        preferred = preferred_leader(one, view.group(one.id).membership)
+        group = view.group(one.id)
+        preferred = preferred_leader(one, group.membership)
         if preferred not in ("", view.leaders[one.id].node_id):
             is_healthy = _can_progress(view, "hand-over", one.id)
-            yield Sample(f"partition {one.id} to {preferred}", _catch_up(view, one.id), is_healthy, needs=[preferred])
+            measure = _catch_up(view, one.id), has_backlog(group, preferred) and group.status().match_index[preferred]
+            yield Sample(f"partition {one.id} to {preferred}", measure, is_healthy, needs=[preferred])
 
 
 def _losses(view: ClusterSnapshot) -> Samples:

@@ -1,8 +1,10 @@
 """When a node transfers a leadership to the node that the partition prefers."""
 
 import pytest
+from indexing_support import increment
 
 from node.background.leaders import SETTLED_S, LeaderDaemon
+from replication.group import ReplicationSettings
 from simulation.base.table import GROUPS, simulated_catalog
 from simulation.scripted.quiet import QuietCluster
 
@@ -57,4 +59,21 @@ def test_leadership_is_not_transferred_to_a_node_that_routers_cannot_reach():
     daemon, preferred = prefer_a_follower(cluster, reached.__contains__)
     assert leader_after_check(cluster, daemon, 0.1) != preferred
     reached.add(preferred)
+    assert leader_after_check(cluster, daemon, 0.1) == preferred
+
+
+def test_writes_are_not_paused_for_a_preferred_leader_that_is_several_round_trips_behind():
+    cluster = QuietCluster(replication=ReplicationSettings(append_window_entries=2))
+    daemon, preferred = prefer_a_follower(cluster)
+    leader = cluster.leader(GROUP)
+    router = cluster.fake_router(leader)
+    leader_after_check(cluster, daemon, SETTLED_S + 0.1)
+    cluster.network.slow(preferred, leader.node_id, seconds=0.5, extra_s=0.1)
+    for number in range(10):
+        router.submit(increment(f"k{number}"))
+        cluster.run(0.005)
+    assert leader.host.group(GROUP).is_nearly_caught_up(preferred)
+    daemon.transfer()
+    assert not leader.host.replicas[GROUP].transfer.is_in_progress
+    cluster.run(1.0)
     assert leader_after_check(cluster, daemon, 0.1) == preferred
