@@ -56,6 +56,23 @@ def _with_table(founding: pb.Catalog) -> pb.Catalog:
     return state.catalog
 
 
+def forgotten_children(cluster: Cluster) -> set[int]:
+    """Return the children that a node still has, although the catalog and the parent's leader have lost their split.
+
+    The parent then keeps the range (the known limit "Recovery during a move or a split").
+    """
+    leaders, listed = leaders_of(cluster.machines), (cluster.newest_catalog() or pb.Catalog()).partitions
+    held = {group_id for one in cluster.machines.values() if one.process for group_id in one.process.host.replicas}
+    unlisted = held - {partition.id for partition in listed}
+    return {
+        child
+        for child, parent in cluster.checks.ranges.children.items()
+        if child in unlisted
+        and parent in leaders
+        and all(split.child != child for split in leaders[parent].data_states()[parent].lineage.record.children)
+    }
+
+
 class CoreRun:
     def __init__(self, seed: int, trace: Trace | None = None, *, splits: bool | None = None) -> None:
         self.world = world = World(seed, trace)
@@ -172,6 +189,8 @@ class CoreRun:
         return blocked_partitions([process.status() for process in processes if process.status is not None], str)
 
     def _pending_work(self) -> str:
+        if self.knobs.may_lose and (forgotten := forgotten_children(self.cluster)):
+            self._stopped |= forgotten.intersection(self._explained_groups())
         if not self._stopped:
             return self.cluster.pending_work()
         catalog, leaders = self.cluster.newest_catalog() or pb.Catalog(), leaders_of(self.cluster.machines)

@@ -13,6 +13,7 @@ from node.storage.errors import StoreError
 from replication.group import ReplicationSettings
 from replication.raft.recovery import TERMS_SKIPPED
 from simulation.base.knobs import Encryption
+from simulation.core.run import forgotten_children
 from simulation.faults.injector import Faults
 from topology.base.ring import HASH_BYTES
 from topology.status.recovery import recovery_problems
@@ -237,9 +238,10 @@ def test_lost_split_is_not_restored_over_writes_that_the_parent_has_acknowledged
     start(cluster, "n3")
     assert keys_in(cluster) == {"early", "new"}
     assert "its split may have been lost; if this lasts for a minute, run `trizone stop n3` and" in problems(cluster)
+    assert forgotten_children(cluster) == {2}
     cluster.machines["n3"].lose_disk()
     cluster.settle()
-    assert (keys_in(cluster), problems(cluster)) == ({"early", "new"}, "")
+    assert (keys_in(cluster), problems(cluster), forgotten_children(cluster)) == ({"early", "new"}, "", set())
 
 
 def fail_to_copy() -> str:
