@@ -309,12 +309,7 @@ class RaftReplica:
             return
         present, absent = ([], []) if self.leader is None else self.leader.replicator.follower_indexes()
         count = entries_to_drop(
-            entries=len(journal),
-            first_index=journal.first_index,
-            applied_index=self.engine.applied_index,
-            ratio=length_ratio(len(journal), journal.payload_bytes, settings),
-            absent=absent,
-            present=present,
+            journal, settings, applied_index=self.engine.applied_index, absent=absent, present=present
         )
         self.engine.drop_applied(journal.first_index + count)
 

@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from replication.group import ReplicationSettings
+from replication.log.journal import GroupJournal
+from replication.raft.progress import NEARLY_CAUGHT_UP_ENTRIES
 
 # The log may grow to this multiple of its usual length for an unresponsive follower.
 RATIO_FOR_ABSENT_MAX = 2.0
@@ -22,16 +24,23 @@ def length_ratio(entries: int, payload_bytes: int, settings: ReplicationSettings
 
 
 def entries_to_drop(
-    *, entries: int, first_index: int, applied_index: int, ratio: float, absent: Iterable[int], present: Iterable[int]
+    journal: GroupJournal,
+    settings: ReplicationSettings,
+    *,
+    applied_index: int,
+    absent: Iterable[int],
+    present: Iterable[int],
 ) -> int:
-    """Return how many entries after `first_index` to drop from a log that is `ratio` times its usual length.
+    """Return how many entries to drop from the start of the log.
 
     `absent` and `present` hold the indexes that the unresponsive and the responsive followers have reached.
     """
-    floor = applied_index
-    if ratio <= RATIO_FOR_PRESENT_MAX:
+    entries, floor = len(journal), applied_index
+    # However low `log_entries_kept` is, it must not force a follower that is nearly caught up to take a snapshot.
+    counted = 0 if entries <= NEARLY_CAUGHT_UP_ENTRIES else entries
+    if length_ratio(counted, journal.payload_bytes, settings) <= RATIO_FOR_PRESENT_MAX:
         floor = min([floor, *present])
-    if ratio <= RATIO_FOR_ABSENT_MAX:
+    if length_ratio(entries, journal.payload_bytes, settings) <= RATIO_FOR_ABSENT_MAX:
         floor = min([floor, *absent])
     # A quarter is kept, so that a replica that was briefly away can catch up from the log.
-    return max(0, min(floor - first_index, entries * 3 // 4))
+    return max(0, min(floor - journal.first_index, entries * 3 // 4))

@@ -149,7 +149,7 @@ DEFECTS = {
     leave_the_data_of_deleted_replicas: "that no replica uses|of which it has no replica",
     campaign_only_once: "with a majority healed",
     ignore_the_boot_id: "without committed entry|was committed before it arrived|leads term|voted for",
-    trust_terms_alone: "replicas of group . differ|state differs|has replaced the later|not linearizable",
+    trust_terms_alone: "contradicts its leader|group . differ|state differs|has replaced the later|not linearizable",
 }
 # These only save time. If one stops finding its defect, the search continues from there.
 FIRST_SEEDS = {

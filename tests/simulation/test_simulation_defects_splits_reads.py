@@ -89,6 +89,9 @@ class AfterASnapshot(Script):
         machine = self.cluster.machines[NODE]
         await self.lead_at("n1")
         machine.crash(power_loss=False, restart_after_s=1e6)
+        # The leader keeps more of its log for a follower until it counts as absent.
+        replicator = self.cluster.machines["n1"].process.host.group(PARENT).leader.replicator
+        await until(lambda: replicator.follower_indexes()[1])
         for value in ("old", "older", "new"):
             await self.write(value)
         await self.split()
