@@ -241,11 +241,11 @@ class RaftReplica:
 
         On a node that is busy or short of cores, a follower gets its entries later if it is not needed for the commit
         and serves no router's reads. `to_all` disables this delay, because a leadership transfer has to wait until its
-        target has the whole log.
+        target has the whole log. It also bypasses the shared message, which the request to take over would overtake.
         """
         if self.leader is not None:
             may_batch = not to_all and (is_busy or self.parts.settings.shares_cores)
-            self.leader.replicator.ship(self._share, may_batch=may_batch)
+            self.leader.replicator.ship(None if to_all else self._share, may_batch=may_batch)
 
     def batch_written(self) -> None:
         """Start the requested snapshots, now that the store contains exactly the applied entries."""

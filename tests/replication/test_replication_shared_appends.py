@@ -109,6 +109,15 @@ def test_appends_of_all_raft_groups_are_batched_into_one_message_per_follower(le
     assert [lone.sent for lone in leader.lones.values()] == [[], [], []]
 
 
+def test_slow_leader_sends_its_last_entry_before_the_request_to_take_over(leader: Node) -> None:
+    lone = leader.lones[1]
+    lone.replica.parts.latencies.slow.compare("n1", low_s=1.0, latest_s=1.0, limit_s=0.1, now=0.0)
+    lone.replica.propose(b"write", lambda _outcome, _result: None)
+    lone.replica.ship(to_all=True)
+    assert lone.replica.transfer_leadership("n2")
+    assert [message.kind for target, message, _ in lone.sent if target == "n2"] == [Kind.APPEND, Kind.TIMEOUT_NOW]
+
+
 def test_follower_acknowledges_appends_for_many_raft_groups_in_one_message_after_fsync() -> None:
     leader, follower = Node(), Node()
     for group_id, lone in follower.lones.items():
