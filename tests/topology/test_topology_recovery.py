@@ -19,3 +19,17 @@ def test_partition_with_only_a_learner_is_blocked_if_its_voters_have_lost_their_
     nodes = [NodeStatus(node_id=name) for name in responding]
     nodes.append(NodeStatus(node_id="n1", layout=layout, replicas=[learner]))
     assert list(blocked_partitions(nodes, str)) == blocked
+
+
+@pytest.mark.parametrize(("role", "blocked"), [("rebuilding", [1, 2]), ("follower", [])], ids=["split lost", "lagging"])
+def test_child_that_a_node_lacks_waits_for_the_recovery_of_its_parent(role, blocked):
+    partitions = [Partition(id=1, replicas=VOTERS), Partition(id=2, replicas=VOTERS, parent=1)]
+    layout = Catalog(version=1, nodes=[Node(id=name) for name in VOTERS], partitions=partitions)
+    both = [ReplicaStatus(partition=partition, role="follower", voters=VOTERS) for partition in (1, 2)]
+    nodes = [
+        NodeStatus(node_id="n2", replicas=[ReplicaStatus(partition=1, role=role, voters=VOTERS)]),
+        NodeStatus(node_id="n3", layout=layout, replicas=both),
+    ]
+    ways_out = blocked_partitions(nodes, str)
+    assert list(ways_out) == blocked
+    assert all(way_out.startswith("start n4") for way_out in ways_out.values())

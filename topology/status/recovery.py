@@ -66,6 +66,11 @@ def blocked_partitions(nodes: Sequence[NodeStatus], command: Command) -> dict[in
         partition: _way_out(replicas.get(partition, {}), placed.get(partition, ()), responding, command)
         for partition in sorted({*replicas, *placed})
     }
+    for child in sorted(layout.partitions, key=lambda one: one.created_at_ms) if layout is not None else ():
+        # A node that has lost the split gets its replica of the child only once the parent has recovered.
+        held = replicas.get(child.id, {})
+        if child.parent and not leader_of(held) and not responding.intersection(placed[child.id]) <= held.keys():
+            ways_out[child.id] = ways_out[child.id] or ways_out.get(child.parent)
     if placed and leader_of(replicas.get(CATALOG_PARTITION, {})):
         for partition in [one for one in ways_out if one not in placed and not leader_of(replicas[one])]:
             rebuilds = ", then ".join(_rebuild(node_id, command) for node_id in sorted(replicas[partition]))
