@@ -101,11 +101,9 @@ class LatencyWatch:
         for peer in self._turns.manager.connected_peers:
             self._links.send(peer, ALL_GROUPS, ping)
         self.lag.next_interval()
-        self._compare(now)
-        others = (one for node_id, one in self.latencies.reports.items() if node_id != self._node_id)
-        self._load.update(
-            self._replicas.groups, now, is_slow=self.is_slow, is_other_slow=any(one.is_slow_leader for one in others)
-        )
+        commit_s = self._compare(now)
+        is_other_slow = any(one.is_slow_leader for one in self.latencies.reports.values() if one is not report)
+        self._load.update(self._replicas.groups, now, commit_s, is_slow=self.is_slow, is_other_slow=is_other_slow)
         self.hand_over(now)
         # An idle disk would keep its last sample forever. The healthy disks are probed too, for a fair comparison.
         syncs_s = [span.latest_s for span in report.syncs.values()]
@@ -136,9 +134,12 @@ class LatencyWatch:
         return report
 
     # ------------------------------------------------------------------ deciding
-    def _compare(self, now: float) -> None:
-        """Decide whether this node is a slow leader, and which of its peers are slow followers."""
-        latencies, own, slow = self.latencies, self._node_id, self.latencies.slow
+    def _compare(self, now: float) -> float:
+        """Decide whether this node is a slow leader, and which of its peers are slow followers.
+
+        Returns the longest of this node's latest commit times for which another voter would be clearly faster, or 0.
+        """
+        latencies, own, slow, commit_s = self.latencies, self._node_id, self.latencies.slow, 0.0
         slow.next_interval(now)
         behind_since, self._behind_since = min(self._behind_since, now), math.inf
         groups = {group.membership.at(0): group for group in self._replicas.groups.values() if group.members.is_voter}
@@ -150,12 +151,13 @@ class LatencyWatch:
             limit_s = slow_above_s(min(self._other_leaders(group).values(), default=math.inf))
             slow.compare(own, low_s, latest_s, limit_s, now)
             if latest_s > limit_s:
-                self._behind_since = behind_since
+                self._behind_since, commit_s = behind_since, max(commit_s, latest_s)
             # A transfer to a very slow follower would pause writes for long, even if no other follower is faster.
             limit_s = min(slow_above_s(latencies.quorum_s(own, quorums, high)), self._interval_s)
             for peer in (voter for voter in group.members.other_voters if voter in latencies.links):
                 low_s, latest_s = latencies.follow_s(own, peer, low), latencies.follow_s(own, peer, latest)
                 slow.compare(peer, low_s, latest_s, limit_s, now)
+        return commit_s
 
     def _other_leaders(self, group: RaftReplica) -> dict[str, float]:
         """Return the longest recent commit time that each of the other voters would have had as the leader."""

@@ -165,13 +165,34 @@ def test_leadership_stays_put_once_saturated_links_have_followed_it():
     assert term < term_of(cluster) <= term + 2
 
 
+@pytest.mark.parametrize(("delay_s", "size"), [(0.4, 10_000), (1.2, 300_000)], ids=["small backlog", "requests fail"])
+def test_second_slow_leader_in_a_row_hands_over_although_it_has_a_backlog(delay_s, size):
+    disks = SlowDisks(read_s=0.001, election_timeout_min_s=0.4, election_timeout_max_s=0.8)
+    cluster, first = disks.cluster, disks.leader
+    allow_refusing_transfers(cluster)
+    first.machine.slow_down_syncs(3.0, 0.2)
+    disks.results(increment("hot"), after_s=6.0)
+    second = cluster.leader(1)
+    assert second is not first
+    router = cluster.fake_router(second)
+    for step in range(100):
+        # A delay that rises suddenly would make the followers elect a successor themselves.
+        for peer in cluster.machines.keys() - {second.node_id}:
+            for link in permutations((second.node_id, peer)):
+                cluster.network.slow(*link, math.inf, min(delay_s, 0.1 * (step + 1)))
+        if step % 5 == 0 and second.host.group(1).is_leader:
+            router.submit(put(item(f"new{next(_numbers)}", v="x" * size)))
+        cluster.run(0.1)
+    assert cluster.leader(1) is not second
+
+
 @pytest.mark.parametrize(("other_slow_at", "is_load"), [(1, True), (3, False)])
 def test_load_explains_slowness_only_if_another_leader_was_slow_before_the_takeover(other_slow_at, is_load):
     followers = {"n2": SimpleNamespace(in_flight_bytes=1 << 20)}
     groups = {1: SimpleNamespace(leader=SimpleNamespace(replicator=SimpleNamespace(followers=followers)))}
     detector = LoadDetector(interval_s=1.0)
     for now in range(1, 9):
-        detector.update(groups if now >= 2 else {}, now, is_slow=now == 8, is_other_slow=now == other_slow_at)
+        detector.update(groups if now >= 2 else {}, now, 0.5, is_slow=now == 8, is_other_slow=now == other_slow_at)
     assert detector.is_the_cause == is_load
 
 
