@@ -23,11 +23,13 @@ from topology.placement.assignment import REPLICAS
 
 # Finishing a restart, and detecting and replacing a broken stream, take this long in the simulated environment.
 _RECONNECT_BOUND_S = DRAIN_S + RESTART_S[1][1] + NOTICED_LATE_S[1] + HELLO_TIMEOUT_S + 1.0
-# These three are scaled by `Knobs.pace`. Once the healed machines are connected, every group must serve within the
+# These four are scaled by `Knobs.pace`. Once the healed machines are connected, every group must serve within the
 # first bound. From then on, it may go without writes and strong reads only for the second.
 _FIRST_SERVED_BOUND_S = 4.0
 _OUTAGE_BOUND_S = 2.0
 _PROBE_INTERVAL_S = 0.3
+# A leader keeps a slow disk until the other disks are clearly faster, and a write may wait for several of its syncs.
+_SLOW_DISK_OUTAGE_BOUND_S = 3.0
 # An election, a transfer that finishes a move, and a transfer to the preferred leader. Each further move or change of
 # the preferred leader allows one more, unless it returns to an earlier placement.
 _NEW_TERMS_MAX = 3
@@ -69,7 +71,8 @@ def check_service(cluster: Cluster, faulty: list[Machine], serve: Callable[[floa
             if term - (first := min(terms[group_id])) > _NEW_TERMS_MAX + max(0, len(placements[group_id]) - 2):
                 raise world.violation(f"group {group_id} went from term {first} to {term} with a majority healed")
         world.run_until(world.now + _PROBE_INTERVAL_S * pace)
-        serve((_OUTAGE_BOUND_S - _PROBE_INTERVAL_S) * pace)
+        has_slow_disk = any(leader.machine.sync_delay_s for leader in leaders_of(cluster.machines).values())
+        serve(((_SLOW_DISK_OUTAGE_BOUND_S if has_slow_disk else _OUTAGE_BOUND_S) - _PROBE_INTERVAL_S) * pace)
     _limit_writes(cluster, cluster.knobs.proposals_in_flight_max)
 
 
