@@ -95,7 +95,7 @@ class Kind(enum.IntEnum):
     SPLIT_QUERY = 43
     SPLIT_POSITION = 44
     # Before a recovered parent repeats a split, its leader asks whether a replica of the child has survived. Both
-    # responses repeat the leader's `term`.
+    # responses repeat the leader's `term`. CHILD_FOUND also repeats `index` if the child has committed beyond it.
     CHILD_QUERY = 45
     CHILD_FOUND = 46
     CHILD_MISSING = 47

@@ -105,6 +105,8 @@ COMPARISONS_LEVEL = 13
 LATENCIES_LEVEL = 13
 # A replica of the catalog forwards a request to join to its leader (JoinRequest.forwarded_by).
 FORWARDED_JOINS_LEVEL = 13
+# A parent's leader asks the other voters whether its child has committed (`index` in CHILD_QUERY and CHILD_FOUND).
+CHILD_COMMITS_LEVEL = 13
 
 # The level that each CatalogCommand requires. An older catalog replica would ignore an unknown command and diverge.
 # `set_level` requires none, because it is proposed only when every process supports the new level.

@@ -13,7 +13,7 @@ from node.machine.lineage import Lineage
 from topology.placement import splits
 from topology.placement.moves import find
 from wire import catalog_pb2, data_pb2, log_pb2
-from wire.levels import CHILD_QUERY_LEVEL
+from wire.levels import CHILD_COMMITS_LEVEL, CHILD_QUERY_LEVEL
 
 
 def next_split(
@@ -75,6 +75,13 @@ def unconfirmed_child(host: NodeHost, parent_id: int) -> int:
             or (group is not None and group.commit_index > split.index)
             or (record is not None and record.generation > 1)  # the child has committed a move
         )
+        if not is_confirmed and host.level >= CHILD_COMMITS_LEVEL and (group is None or group.leader_id is None):
+            # The link to the child's leader may be cut.
+            peers = [
+                node.id for node in catalog.nodes if not node.lost and node.id in parent.group.members.other_voters
+            ]
+            children = host.manager.surviving_children
+            is_confirmed = children.has_committed(split.child, parent.group.term, split.index, peers)
         if not is_confirmed:
             return split.child
     return 0

@@ -27,7 +27,7 @@ from replication.raft.read_barrier import lease_end
 from simulation.model.disk import GROUP_IDS, Disk
 from simulation.model.state import CHILD, FOUNDERS, PARENT, ZONES, Catalog, Log, Replica, first_log
 from wire import catalog_pb2, log_pb2
-from wire.levels import JOINT_MOVES_LEVEL
+from wire.levels import JOINT_MOVES_LEVEL, LEVEL
 
 _PARENT_ID, _CHILD_ID = GROUP_IDS
 
@@ -136,26 +136,30 @@ def _split_record(entry: Log) -> log_pb2.Split:
 
 @cache
 def next_step(
-    node: str, parent: Replica, child: Replica, catalog: Catalog, ready: tuple[str, ...]
+    node: str, parent: Replica, child: Replica, catalog: Catalog, ready: tuple[str, ...], has_child_committed: bool
 ) -> move_steps.Step | None:
     """Return the step that the parent's leader takes next to move the parent. `ready` followers are nearly caught
-    up.
+    up. `has_child_committed` is what the other voters would respond.
     """
     assert parent.log is not None
     entry, real = parent.log.split_entry, _real_catalog(catalog)
     split = entry and _split_record(entry)
-    group: Any = Stub(group_id=_PARENT_ID, membership=parent.log.membership)
+    group: Any = Stub(group_id=_PARENT_ID, membership=parent.log.membership, term=parent.term)
+    group.members = Stub(other_voters=())
     group.is_nearly_caught_up, group.is_peer_rebuilding = ready.__contains__, lambda _: False
     replica = Stub(
         group=group,
         leadership=Stub(split=Stub(is_proposed=not parent.has_split, wanted=split)),
         state=Stub(lineage=Stub(record=Stub(children=[split] if parent.has_split else []))),
     )
-    groups = {_CHILD_ID: Stub(commit_index=child.commit.index if child.commit else 0)} if child.log else {}
+    groups = (
+        {_CHILD_ID: Stub(commit_index=child.commit.index if child.commit else 0, leader_id=None)} if child.log else {}
+    )
     replicas = type("Replicas", (dict,), {"groups": groups})({_PARENT_ID: replica})
+    manager = Stub(surviving_children=Stub(has_committed=lambda *_: has_child_committed))
     taken: list[move_steps.Step] = []
     daemon: Any = Stub(
-        _host=Stub(replicas=replicas, catalog=real, settings=Stub(node_id=node)),
+        _host=Stub(replicas=replicas, catalog=real, settings=Stub(node_id=node), level=LEVEL, manager=manager),
         _change=lambda _group, change: taken.append(change),
         _transfer=lambda _move, _group, transfer, _now: taken.append(transfer),
     )

@@ -260,7 +260,11 @@ class GroupSteps:
         child, committed = state.replica(CHILD, node), state.groups[CHILD].committed
         if committed and child.log and child.log.contains(committed):
             child = child._replace(commit=committed)  # a follower learns of commits too
-        step = next_step(node, leader, child, catalog, following)
+        entry, logs = log.split_entry, (state.replica(CHILD, voter).log for voter in log.membership.voters)
+        has_committed = any(
+            committed and entry and one and committed.index > entry.index and one.contains(committed) for one in logs
+        )
+        step = next_step(node, leader, child, catalog, following, has_committed)
         if isinstance(step, TransferLeadership):
             yield from self._hand_over(node, log, step.targets[:1])
         if not isinstance(step, MembershipChange):

@@ -403,6 +403,25 @@ def test_voter_that_missed_a_split_still_serves_the_child_partition(start: Start
     assert not cluster.leftover_data()
 
 
+def test_parent_moves_although_its_leader_is_cut_off_from_the_leader_of_its_new_child(start: StartCluster) -> None:
+    cluster = start(machines=4, partitions=1)
+    leader = cluster.leaders()[PARENT]
+    (behind,) = {"n2", "n3"} - {leader}
+    cluster.cut(leader, behind)
+    begin_split(cluster, PARENT)
+    wait_for_partition(cluster, CHILD)
+    # A move of the child would show the parent's leader that the child has committed.
+    move(cluster, CHILD, "n4", "n2", "n3")
+    propose(cluster, set_preferred_leaders={"leaders": {PARENT: behind, CHILD: leader}})
+    cluster.machines[leader].process.host.start_transfer(PARENT, "n4")
+    cluster.poll_until(lambda: cluster.leaders().get(PARENT) == behind)
+    move(cluster, PARENT, "n1", "n2", "n3")
+    cluster.run_for(5.0)
+    assert group_on(cluster, behind, CHILD).leader_id is None
+    assert find(cluster.newest_catalog(), CHILD).generation == 1
+    assert group_on(cluster, behind, PARENT).membership.voters == ("n1", "n2", "n3")
+
+
 def test_replica_that_missed_two_splits_catches_up_on_the_newest_partition(start: StartCluster) -> None:
     cluster, grandchild = start(machines=3, partitions=1), CHILD + 1
     leader = cluster.leaders()[PARENT]
