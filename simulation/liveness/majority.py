@@ -11,6 +11,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator
 from functools import partial
 
+from replication.group import ReplicationSettings
 from replication.membership import Membership
 from simulation.cluster.assembly import Cluster
 from simulation.cluster.process import DRAIN_S, RESTART_S, Machine
@@ -30,11 +31,13 @@ _OUTAGE_BOUND_S = 2.0
 _PROBE_INTERVAL_S = 0.3
 # A leader keeps a slow disk until the other disks are clearly faster, and a write may wait for several of its syncs.
 _SLOW_DISK_OUTAGE_BOUND_S = 3.0
-# An election, a transfer that finishes a move, and a transfer to the preferred leader. Each further move or change of
-# the preferred leader allows one more, unless it returns to an earlier placement.
+# An election, a transfer that finishes a move, and a transfer to the preferred leader. Each placement beyond two allows
+# one more, and so does each new set of replicas, because a leader that moves away may not pick the next preferred one.
 _NEW_TERMS_MAX = 3
 _POLL_S = 0.1
 _WRITES_IN_FLIGHT_MIN = 64
+# A tiny append window holds about four of those writes.
+_BACKLOG_WINDOWS = _WRITES_IN_FLIGHT_MIN // 4
 _DELAY_S = (0.05, 5.0)
 _STAYS_SLOW_PROBABILITY = 0.4
 
@@ -57,7 +60,7 @@ def check_service(cluster: Cluster, faulty: list[Machine], serve: Callable[[floa
     # A slow leader keeps the limit, because the seed's tiny append window would make its backlog last for minutes.
     if not delay_s:
         _limit_writes(cluster, max(_WRITES_IN_FLIGHT_MIN, cluster.knobs.proposals_in_flight_max))
-    serve(_FIRST_SERVED_BOUND_S * pace)
+    serve(_FIRST_SERVED_BOUND_S * pace + _backlog_s(cluster, faulty_ids))
     terms: dict[int, set[int]] = defaultdict(set)
     placements: dict[int, set[tuple[str, ...]]] = defaultdict(set)
     changed_at = world.now
@@ -68,12 +71,20 @@ def check_service(cluster: Cluster, faulty: list[Machine], serve: Callable[[floa
             if (term := leader.host.group(group_id).term) not in terms[group_id]:
                 terms[group_id].add(term)
                 changed_at = world.now
-            if term - (first := min(terms[group_id])) > _NEW_TERMS_MAX + max(0, len(placements[group_id]) - 2):
+            moves = max(0, len({placement[1:] for placement in placements[group_id]}) - 1)
+            if term - (first := min(terms[group_id])) > _NEW_TERMS_MAX + max(0, len(placements[group_id]) - 2) + moves:
                 raise world.violation(f"group {group_id} went from term {first} to {term} with a majority healed")
         world.run_until(world.now + _PROBE_INTERVAL_S * pace)
         has_slow_disk = any(leader.machine.sync_delay_s for leader in leaders_of(cluster.machines).values())
         serve(((_SLOW_DISK_OUTAGE_BOUND_S if has_slow_disk else _OUTAGE_BOUND_S) - _PROBE_INTERVAL_S) * pace)
     _limit_writes(cluster, cluster.knobs.proposals_in_flight_max)
+
+
+def _backlog_s(cluster: Cluster, faulty_ids: set[str]) -> float:
+    """Return how long a slow node that wins an election may need to send its backlog through a tiny append window."""
+    if cluster.knobs.replication.append_window_bytes >= ReplicationSettings().append_window_bytes:
+        return 0.0
+    return _BACKLOG_WINDOWS * 2 * max(map(cluster.network.longest_delay_s, faulty_ids), default=0.0)
 
 
 def _limit_writes(cluster: Cluster, operations_max: int) -> None:
