@@ -132,6 +132,9 @@ def _heals(view: ClusterSnapshot) -> Samples:
     """Sample the replicas that must leave lost or draining nodes. Their moves may be queued behind other moves."""
     nodes = {node.id: node for node in view.catalog.nodes}
     for old in (node.id for node in nodes.values() if not is_serving(node)):
+        successors = [node.id for node in nodes.values() if node.az == nodes[old].az and is_serving(node)]
+        if successors and all(map(view.is_too_slow_to_report, successors)):
+            continue
         for one in (one for one in view.partitions if old in one.replicas and not one.target_replicas):
             # The catalog's leader must hear from a majority of the replicas (known limit "No majority").
             has_majority = 2 * sum(view.is_healthy([one.id], [node_id]) for node_id in one.replicas) > len(one.replicas)

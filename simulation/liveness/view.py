@@ -197,6 +197,14 @@ class ClusterSnapshot:
         may_connect = sum(starmap(network.delay_s, both_ways)) < _HELLO_S_MAX
         return may_connect or not self.running.keys() >= {one, other} or all(starmap(network.is_connected, both_ways))
 
+    def is_too_slow_to_report(self, node_id: str) -> bool:
+        """Whether the node cannot open a stream to the catalog's leader, even a relayed one ("Very slow link")."""
+        leader, network = self.leaders.get(CATALOG_PARTITION), self.cluster.network
+        if leader is None or self.is_linked(leader.node_id, node_id):
+            return False
+        others = self.running.keys() - {node_id}
+        return all(network.delay_s(node_id, one) + network.delay_s(one, node_id) >= _HELLO_S_MAX for one in others)
+
     @cached_property
     def _stable_nodes(self) -> set[str]:
         """The nodes that have run without a pause since the previous sample, and whose disks work."""
