@@ -66,6 +66,8 @@ class ReplicaParts:
     event_time: Callable[[], float] | None = None
     # Shared by all replicas of a node.
     latencies: Latencies = field(default_factory=Latencies)
+    # Whether the node's disk has room for data that is not essential.
+    has_disk_space: Callable[[], bool] = lambda: True
 
     def use_settings(self, settings: ReplicationSettings) -> None:
         """Replace the settings. Only the sizes of the log and of the append window may differ."""

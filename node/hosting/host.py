@@ -94,6 +94,7 @@ class NodeHost:
         parts = NodeParts(
             settings=settings,
             store=store,
+            space=self.space,
             host=self,
             clock=clock,
             hybrid_clock=self.hybrid_clock,
@@ -113,7 +114,7 @@ class NodeHost:
         self.sessions = self._routers.sessions
         turns = Turns(parts, self.replicas, self._routers, links, loop, metrics, self.message_arrived, stop_process)
         self._turns, self.manager, self.quiescence = turns, turns.manager, turns.quiescence
-        self.latency_watch = LatencyWatch(parts, self.replicas, turns, links, self.space)
+        self.latency_watch = LatencyWatch(parts, self.replicas, turns, links)
         self.manager.births.on_pause = metrics.split_pause_seconds.observe
         self.diverged = DivergedReplicas(self.replicas, keep_copy, self._read_in_thread, self._replace_replica)
         # These are called for every message, append or response, so they are bound directly instead of wrapped.

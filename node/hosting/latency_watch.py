@@ -10,7 +10,6 @@ import math
 from collections.abc import Iterable
 from typing import Final
 
-from node.base.disk_space import DiskSpace
 from node.base.interfaces import Links
 from node.hosting.load_detector import LoadDetector
 from node.hosting.replica_registry import NodeParts, Replicas
@@ -33,7 +32,7 @@ _REPORT_INTERVALS: Final = 3
 
 
 class LatencyWatch:
-    def __init__(self, parts: NodeParts, replicas: Replicas, turns: Turns, links: Links, space: DiskSpace) -> None:
+    def __init__(self, parts: NodeParts, replicas: Replicas, turns: Turns, links: Links) -> None:
         self.latencies = parts.latencies
         self.lag = LoopLag()
         self._node_id = parts.settings.node_id
@@ -44,7 +43,7 @@ class LatencyWatch:
         self._replicas = replicas
         self._turns = turns
         self._links = links
-        self._space = space
+        self._space = parts.space
         self._reported_at: dict[str, float] = {}
         self._timer_due_at = math.inf
         self._next_ping_at = 0.0

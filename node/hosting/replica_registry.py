@@ -11,6 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
 
+from node.base.disk_space import DiskSpace
 from node.base.interfaces import Compute, HostSettings
 from node.base.memory_budget import shared_by
 from node.base.transaction_statistics import TransactionStatistics
@@ -56,6 +57,7 @@ class NodeParts:
 
     settings: HostSettings
     store: Store
+    space: DiskSpace
     host: Host
     clock: Clock
     hybrid_clock: HybridClock
@@ -140,6 +142,7 @@ class Replicas(dict[int, Replica]):
                 settings=settings.replication,
                 event_time=event_clock(parts.clock),
                 latencies=parts.latencies,
+                has_disk_space=lambda: not parts.space.shortage(),
             )
         )
         group.recovery.set_known_membership(self.known_membership(group_id))

@@ -46,6 +46,7 @@ from replication.log.records import (
     loss_key,
     seal,
 )
+from replication.log.spill import Segment, Spill
 from replication.membership import Membership, first_membership, from_entry
 from replication.messages import LogEntry
 from replication.ports import Family, Host, Store
@@ -97,6 +98,7 @@ class GroupJournal(Journal):
         self._replaced_from = _NONE_REPLACED
         self.entries: list[LogEntry] = []
         self.payload_bytes = 0
+        self.spill = Spill(store, group_id)
         # The index of the base, and the position of the last entry. They are cached because each turn reads them
         # several times, and with many groups each access to the list misses the CPU cache.
         self.first_index = self.last_index = self.last_term = 0
@@ -126,11 +128,11 @@ class GroupJournal(Journal):
         base = store.get(Family.META, base_key(group_id))
         self.base_checksum = decode_base_checksum(base, group_id)
         self.entries.append(LogEntry(b"\x01", *decode_base(base, group_id)))
-        for key, record in store.scan(Family.LOG, *log_range(group_id)):
+        base_index = self.entries[0].index
+        self.spill.delete_leftovers(base_index)
+        for key, record in store.scan(Family.LOG, LOG_KEY.pack(group_id, base_index + 1), log_range(group_id)[1]):
             command, index, term = decode_log_entry(key, record)
             last = self.entries[-1].index
-            if index <= last:
-                continue  # left over from a truncation whose range deletion was not written
             if index != last + 1:
                 raise JournalCorrupt(f"group {group_id}: gap in the log: entry {index} follows {last}")
             self.entries.append(LogEntry(command, index, term))
@@ -175,6 +177,12 @@ class GroupJournal(Journal):
         if index == self.first_index:
             return self.base_checksum
         return checksum_of(self.entries[index - self.first_index].command) if self.uses_checksums else 0
+
+    def spilled_checksum(self, entry: LogEntry) -> int:
+        """Like `checksum_at`, for an entry that `spill.read` has returned."""
+        if entry.index == self.spill.segments[0].base.index:
+            return self.spill.segments[0].base_checksum
+        return checksum_of(entry.command) if self.uses_checksums else 0
 
     def has(self, index: int, term: int, checksum: int) -> bool:
         """Whether the log has this entry, counting the base. An unknown checksum matches any other."""
@@ -295,12 +303,12 @@ class GroupJournal(Journal):
             return
         _, index, term = self.entries[entryTo]
         self._release(index)
-        start, end = LOG_KEY.pack(self._group_id, 0), LOG_KEY.pack(self._group_id, index + 1)
-        self._store.delete_range(Family.LOG, start, end)
+        dropped_bytes = sum(len(entry.command) for entry in self.entries[1 : entryTo + 1])
+        self.spill.add(Segment(self.entries[0], self.base_checksum, index, dropped_bytes))
         self.base_checksum = self.checksum_at(index)
         put_base(self._store, self._group_id, index, term, self.base_checksum)
         self._fold_memberships(self.membership_at(index))
-        self.payload_bytes -= sum(len(entry.command) for entry in self.entries[1 : entryTo + 1])
+        self.payload_bytes -= dropped_bytes
         self.entries[: entryTo + 1] = [LogEntry(b"\x01", index, term)]
         self._cache_ends()
 

@@ -71,6 +71,7 @@ class Leader:
 
         Returns the numbers of the last read round and the last rebuild round.
         """
+        self._journal.spill.keep_after(None)
         for read_callback in self._reads.fail_all():
             read_callback(None)
         proposals, self._proposals = self._proposals, {}
@@ -171,7 +172,7 @@ class Leader:
     def quiet_followers(self) -> list[str] | None:
         """Return the connected followers if a shared heartbeat is all that they need, otherwise None."""
         last_index, replicator = self._journal.last_index, self.replicator
-        if self._engine.applied_index != last_index or self._reads:
+        if self._engine.applied_index != last_index or self._reads or self._journal.spill.segments:
             return None
         if not replicator.has_quorum(self._parts.settings.election_timeout_min_s):
             return None

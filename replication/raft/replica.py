@@ -311,10 +311,13 @@ class RaftReplica:
         count = entries_to_drop(
             journal, settings, applied_index=self.engine.applied_index, absent=absent, present=present
         )
+        if count and self.leader is not None:
+            self.leader.replicator.limit_spill()
         self.engine.drop_applied(journal.first_index + count)
 
     def drop_entries(self, last_index: int) -> None:
         """Drop the applied entries up to `last_index`, however short the log is. Followers may then need a snapshot."""
+        self.journal.spill.keep_after(None)
         self.engine.drop_applied(min(last_index, self.applied_index))
 
     # ------------------------------------------------------------------ changes of role

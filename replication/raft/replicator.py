@@ -17,7 +17,7 @@ from replication.raft.engine import Engine
 from replication.raft.members import Members
 from replication.raft.progress import Progress, appends_replace_heartbeat, period_start
 from replication.raft.snapshot import SnapshotSenders
-from replication.raft.truncation import RATIO_FOR_ABSENT_MAX, length_ratio
+from replication.raft.truncation import RATIO_FOR_ABSENT_MAX, SPILL_RATIO_MAX, length_ratio
 from runtime.logs import get_logger
 
 log = get_logger()
@@ -199,6 +199,9 @@ class Replicator:
             progress.probe()
             return
         if progress.next_index <= journal.first_index:
+            if journal.spill.has_entries_after(progress.next_index - 1):
+                self._send_spilled(progress, now, is_heartbeat=is_heartbeat)
+                return
             # Send only on a heartbeat. Otherwise each response would trigger the next message, in a tight loop.
             if is_heartbeat:
                 members.send(peer, Message(Kind.HEARTBEAT, engine.term, sent_at=now))
@@ -216,6 +219,18 @@ class Replicator:
             has_sent = True
         if is_heartbeat and not has_sent:
             self._send_empty_append(progress, progress.next_index - 1, sent_at=now)
+
+    def _send_spilled(self, progress: Progress, now: float, *, is_heartbeat: bool) -> None:
+        """Like `_send_appends`, but reads the entries from disk, and only as many as fit into one append."""
+        journal, settings, term = self._journal, self._parts.settings, self._engine.term
+        if not is_heartbeat and (progress.probe_outstanding or progress.is_window_full(settings)):
+            return
+        entries = journal.spill.read(progress.next_index - 1, settings.append_bytes_max)
+        (_, index, log_term), checksum = entries[0], journal.spilled_checksum(entries[0])
+        append = progress.next_append(entries, term, self._engine.commit_index, now, settings, checksum)
+        if append is None:
+            append = Message(Kind.APPEND, term, index=index, log_term=log_term, sent_at=now, log_checksum=checksum)
+        self._members.send(progress.peer, append)
 
     def _send_empty_append(
         self, progress: Progress, index: int, *, sent_at: float = 0.0, is_commit_only: bool = False
@@ -251,6 +266,8 @@ class Replicator:
     def send_heartbeats(self) -> None:
         now = self._parts.monotonic()
         self._schedule_heartbeat(now)
+        if self._journal.spill.segments:
+            self.limit_spill()
         if not appends_replace_heartbeat(self.followers.values(), now, self._parts.settings.heartbeat_s):
             for peer in self._members.peers:
                 self._send_appends(self.followers[peer], now, is_heartbeat=True)
@@ -293,6 +310,16 @@ class Replicator:
             return 0
         has_spare_voter = len(members.connected.intersection(members.other_voters)) >= 2
         return settings.learner_bytes_per_s if has_spare_voter else settings.repair_bytes_per_s
+
+    def limit_spill(self) -> None:
+        """Decide which truncated entries stay on disk, so that a follower does not need one snapshot after another."""
+        journal, spill = self._journal, self._journal.spill
+        present = self.follower_indexes()[0]
+        index = min(
+            [one for one in present if one >= journal.first_index or spill.has_entries_after(one)], default=None
+        )
+        has_room = spill.payload_bytes < SPILL_RATIO_MAX * self.snapshots.largest_bytes and self._parts.has_disk_space()
+        spill.keep_after(index if has_room else None)
 
     def follower_indexes(self) -> tuple[list[int], list[int]]:
         """Return each follower's index after which it needs the log, in two lists: responsive and absent followers."""

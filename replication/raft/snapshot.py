@@ -136,6 +136,8 @@ class SnapshotSenders:
         self.requested: set[str] = set()
         # The earliest time at which the speed limit allows a waiting chunk to be sent.
         self.due_at = math.inf
+        # The most that was sent of one snapshot, finished or not.
+        self.largest_bytes = 0
         self._machine = machine
         self._settings = settings
         self._senders: dict[str, SnapshotSender] = {}
@@ -176,6 +178,7 @@ class SnapshotSenders:
         if sender is None:
             return []
         messages = sender.next_messages(term, now, bytes_per_s)
+        self.largest_bytes = max(self.largest_bytes, sender.sent_bytes)
         if sender.can_send:
             self.due_at = min(self.due_at, sender.due_at)
         return messages

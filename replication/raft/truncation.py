@@ -16,6 +16,9 @@ from replication.raft.progress import NEARLY_CAUGHT_UP_ENTRIES
 RATIO_FOR_ABSENT_MAX = 2.0
 # The log may grow to this multiple of its usual length for a follower that is catching up.
 RATIO_FOR_PRESENT_MAX = 8.0
+# Beyond that, its entries stay on disk, up to this multiple of a snapshot's size. Over a slow link, appends can be that
+# much faster than a snapshot, because their window is larger.
+SPILL_RATIO_MAX = 8
 
 
 def length_ratio(entries: int, payload_bytes: int, settings: ReplicationSettings) -> float:

@@ -263,9 +263,6 @@ _EXTRA_LOADS_PROBABILITY = 0.06
 # Maps a workload to the base workload that it replaces. Both use the same values or tokens, so they cannot coexist.
 _REPLACES = {Load.BACKUPS: Load.TRANSFERS, Load.THROTTLED: Load.INDEXES}
 _STREAMS_PROBABILITY = 0.2
-# Workers save a few kilobytes of job state every second. If the log cannot hold the saves made during one snapshot with
-# the smallest chunks, a follower needs one snapshot after another (replication.raft.truncation).
-_JOBS_LOG_BYTES_MIN = 20_000
 _NODE_CHANGES_PROBABILITY = 0.5
 _REPLACE_FOUNDERS_PROBABILITY = 0.2
 _SPLITS_PROBABILITY = 0.5
@@ -354,11 +351,6 @@ def with_transactions(drawn: Knobs, randomness: random.Random) -> Knobs:
     return replace(drawn, loads=loads, faults=(*drawn.faults, Fault.TORN), faults_end_s=drawn.faults_end_s / 3)
 
 
-def _with_log_for_jobs(drawn: Knobs) -> Knobs:
-    log_bytes_kept = max(drawn.replication.log_bytes_kept, _JOBS_LOG_BYTES_MIN)
-    return replace(drawn, replication=replace(drawn.replication, log_bytes_kept=log_bytes_kept))
-
-
 def with_backups(drawn: Knobs, randomness: random.Random) -> Knobs:
     """Return `drawn` with only the backups workload, and archive intervals that may be as short as seconds."""
     archive = ArchiveSettings(
@@ -368,7 +360,6 @@ def with_backups(drawn: Knobs, randomness: random.Random) -> Knobs:
     )
     faults = (*drawn.faults, *randomness.choice(((), (Fault.TORN,), (Fault.CLOCK_JUMP,))))
     object_bytes = randomness.choice((0, 500 + drawn.padding_bytes))
-    drawn = _with_log_for_jobs(drawn)
     return replace(drawn, loads=(Load.BACKUPS,), faults=faults, archive=archive, object_bytes=object_bytes)
 
 
@@ -400,7 +391,7 @@ def with_extra_loads(drawn: Knobs, seed: int, weight: float = 1.0) -> Knobs:
         # An index that is added to a provisioned table would need its own capacity.
         drawn = replace(drawn, adds_index=False)
     if Load.TRIGGERS in extra:
-        drawn = with_expiry(_with_log_for_jobs(drawn), draw)
+        drawn = with_expiry(drawn, draw)
     replaced = [_REPLACES.get(load) for load in loads]
     return replace(drawn, loads=tuple(load for load in loads if load not in replaced))
 

@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from replication.group import ReplicationSettings
+from replication.log.records import LOG_KEY, checksum_of
+from replication.messages import Kind
+from replication.ports import Family
 from replication.raft.truncation import entries_to_drop
+from simulation.scripted.lone import Lone
 
 pytestmark = pytest.mark.unit
 
@@ -30,3 +36,115 @@ def test_short_log_limit_does_not_force_a_close_follower_to_take_a_snapshot(entr
     log = Log(entries, payload_bytes)
     assert (entries_to_drop(log, SETTINGS, applied_index=entries, absent=[], present=[1]) == 0) is is_kept
     assert entries_to_drop(log, SETTINGS, applied_index=entries, absent=[1], present=[]) > 0
+
+
+# ---------------------------------------------------------------------------------------------- writes during a snapshot
+def payload(index: int) -> bytes:
+    return b"%500d" % index
+
+
+def write(lone: Lone, count: int) -> None:
+    for _ in range(count):
+        lone.replica.propose(payload(lone.replica.journal.last_index + 1), lambda *_: None)
+        lone.sync()
+        lone.acknowledge()
+
+
+def stored_below_log(lone: Lone) -> int:
+    lone.store.write_batch()
+    end = LOG_KEY.pack(1, lone.replica.journal.first_index + 1)
+    return len(list(lone.store.scan(Family.LOG, LOG_KEY.pack(1, 0), end)))
+
+
+def to_follower(lone: Lone) -> list:
+    sent = [message for target, message, _ in lone.sent if target == "n3"]
+    lone.sent.clear()
+    return sent
+
+
+def heartbeat(lone: Lone) -> None:
+    lone.acknowledge()
+    lone.tick(SETTINGS.heartbeat_s * 1.1)
+
+
+@pytest.fixture
+def copying() -> Lone:
+    """A leader that has written seven times its memory limit while n3 has not acknowledged a snapshot."""
+    lone = Lone(settings=replace(SETTINGS, append_bytes_max=2000, append_window_bytes=4000))
+    lone.replica.journal.use_checksums()
+    term = lone.elect()
+    write(lone, 30)
+    lone.receive(Kind.APPEND_REJECTED, term, "n3", index=lone.replica.journal.last_index, retry_index=2)
+    heartbeat(lone)
+    (chunk,) = [message for message in to_follower(lone) if message.kind is Kind.SNAPSHOT_CHUNK]
+    lone.snapshot_index = chunk.index
+    write(lone, 110)
+    assert lone.replica.journal.first_index > chunk.index
+    assert lone.replica.journal.payload_bytes <= 8 * SETTINGS.log_bytes_kept
+    return lone
+
+
+def test_follower_gets_the_writes_that_outran_its_snapshot_from_disk(copying: Lone) -> None:
+    index, journal = copying.snapshot_index, copying.replica.journal
+    copying.sent.clear()
+    while index < journal.last_index:
+        copying.receive(Kind.APPEND_OK, copying.replica.term, "n3", index=index)
+        appends = to_follower(copying)
+        assert appends
+        for append in appends:
+            assert (append.kind, append.index) == (Kind.APPEND, index)
+            assert append.log_checksum in (0, checksum_of(b"\x00" + payload(index)))
+            for entry in append.entries:
+                index += 1
+                assert (entry.index, entry.command[1:]) == (index, payload(index))
+    copying.receive(Kind.APPEND_OK, copying.replica.term, "n3", index=index)
+    heartbeat(copying)
+    assert stored_below_log(copying) == 0
+
+
+def test_lost_appends_from_disk_are_sent_again(copying: Lone) -> None:
+    index, term = copying.snapshot_index, copying.replica.term
+    copying.receive(Kind.APPEND_OK, term, "n3", index=index)
+    for _ in range(3):
+        heartbeat(copying)
+    empty = to_follower(copying)[-1]
+    assert (empty.kind, len(empty.entries)) == (Kind.APPEND, 0)
+    copying.receive(Kind.APPEND_REJECTED, term, "n3", index=empty.index, retry_index=index + 1)
+    assert to_follower(copying)[0].entries[0].index == index + 1
+
+
+def outgrow_the_snapshot(lone: Lone) -> None:
+    write(lone, 150)
+
+
+def run_short_of_space(lone: Lone) -> None:
+    lone.replica.parts.has_disk_space = lambda: False
+
+
+def lose_the_follower(lone: Lone) -> None:
+    lone.replica.peer_disconnected("n3")
+    for _ in range(11):
+        heartbeat(lone)
+
+
+def step_down(lone: Lone) -> None:
+    lone.receive(Kind.HEARTBEAT, lone.replica.term + 1)
+
+
+def encrypt_a_table(lone: Lone) -> None:
+    lone.replica.drop_entries(lone.snapshot_index)
+
+
+def restart(lone: Lone) -> None:
+    lone.replica = lone.make_replica()
+
+
+@pytest.mark.parametrize(
+    "event", [outgrow_the_snapshot, run_short_of_space, lose_the_follower, step_down, encrypt_a_table, restart]
+)
+def test_entries_that_were_kept_on_disk_are_deleted(copying: Lone, event) -> None:
+    heartbeat(copying)
+    assert stored_below_log(copying) > 0
+    event(copying)
+    heartbeat(copying)
+    assert stored_below_log(copying) == 0
