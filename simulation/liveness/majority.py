@@ -9,6 +9,7 @@ import math
 import random
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from functools import partial
 
 from replication.group import ReplicationSettings
@@ -24,20 +25,16 @@ from topology.placement.assignment import REPLICAS
 
 # Finishing a restart, and detecting and replacing a broken stream, take this long in the simulated environment.
 _RECONNECT_BOUND_S = DRAIN_S + RESTART_S[1][1] + NOTICED_LATE_S[1] + HELLO_TIMEOUT_S + 1.0
-# These four are scaled by `Knobs.pace`. Once the healed machines are connected, every group must serve within the
+# These three are scaled by `Knobs.pace`. Once the healed machines are connected, every group must serve within the
 # first bound. From then on, it may go without writes and strong reads only for the second.
 _FIRST_SERVED_BOUND_S = 4.0
 _OUTAGE_BOUND_S = 2.0
 _PROBE_INTERVAL_S = 0.3
-# A leader keeps a slow disk until the other disks are clearly faster, and a write may wait for several of its syncs.
-_SLOW_DISK_OUTAGE_BOUND_S = 3.0
 # An election, a transfer that finishes a move, and a transfer to the preferred leader. Each placement beyond two allows
 # one more, and so does each new set of replicas, because a leader that moves away may not pick the next preferred one.
 _NEW_TERMS_MAX = 3
 _POLL_S = 0.1
-_WRITES_IN_FLIGHT_MIN = 64
-# A tiny append window holds about four of those writes.
-_BACKLOG_WINDOWS = _WRITES_IN_FLIGHT_MIN // 4
+_WRITES_MIN = 64
 _DELAY_S = (0.05, 5.0)
 _STAYS_SLOW_PROBABILITY = 0.4
 
@@ -56,11 +53,13 @@ def check_service(cluster: Cluster, faulty: list[Machine], serve: Callable[[floa
     if delay_s > cluster.knobs.replication.election_timeout_min_s:
         world.run_until(world.now + 2 * delay_s)
     world.wait_until_resolved(partial(_missing_link, cluster, faulty), _RECONNECT_BOUND_S * pace, _POLL_S)
-    # A seed's clients can exceed its tiny limit on writes in flight. A partition that then sheds load is not down.
-    # A slow leader keeps the limit, because the seed's tiny append window would make its backlog last for minutes.
-    if not delay_s:
-        _limit_writes(cluster, max(_WRITES_IN_FLIGHT_MIN, cluster.knobs.proposals_in_flight_max))
-    serve(_FIRST_SERVED_BOUND_S * pace + _backlog_s(cluster, faulty_ids))
+    # Seeds have far lower limits than a real node. A partition that sheds load because of them is not down, and a tiny
+    # append window would make the backlog of a slow link last for minutes.
+    is_link_slow = any(map(cluster.network.longest_delay_s, faulty_ids))
+    windows = ReplicationSettings() if is_link_slow else cluster.knobs.replication
+    raise_limits = partial(_set_limits, cluster, max(_WRITES_MIN, cluster.knobs.proposals_in_flight_max), windows)
+    raise_limits()
+    serve(_FIRST_SERVED_BOUND_S * pace)
     terms: dict[int, set[int]] = defaultdict(set)
     placements: dict[int, set[tuple[str, ...]]] = defaultdict(set)
     changed_at = world.now
@@ -75,22 +74,19 @@ def check_service(cluster: Cluster, faulty: list[Machine], serve: Callable[[floa
             if term - (first := min(terms[group_id])) > _NEW_TERMS_MAX + max(0, len(placements[group_id]) - 2) + moves:
                 raise world.violation(f"group {group_id} went from term {first} to {term} with a majority healed")
         world.run_until(world.now + _PROBE_INTERVAL_S * pace)
-        has_slow_disk = any(leader.machine.sync_delay_s for leader in leaders_of(cluster.machines).values())
-        serve(((_SLOW_DISK_OUTAGE_BOUND_S if has_slow_disk else _OUTAGE_BOUND_S) - _PROBE_INTERVAL_S) * pace)
-    _limit_writes(cluster, cluster.knobs.proposals_in_flight_max)
+        # Opening a replica resets the windows of its node.
+        raise_limits()
+        serve((_OUTAGE_BOUND_S - _PROBE_INTERVAL_S) * pace)
+    _set_limits(cluster, cluster.knobs.proposals_in_flight_max, cluster.knobs.replication)
 
 
-def _backlog_s(cluster: Cluster, faulty_ids: set[str]) -> float:
-    """Return how long a slow node that wins an election may need to send its backlog through a tiny append window."""
-    if cluster.knobs.replication.append_window_bytes >= ReplicationSettings().append_window_bytes:
-        return 0.0
-    return _BACKLOG_WINDOWS * 2 * max(map(cluster.network.longest_delay_s, faulty_ids), default=0.0)
-
-
-def _limit_writes(cluster: Cluster, operations_max: int) -> None:
-    for machine in cluster.machines.values():
-        if machine.process is not None:
-            machine.process.host.memory.operations_max = operations_max
+def _set_limits(cluster: Cluster, writes_max: int, windows: ReplicationSettings) -> None:
+    """Give every running node this limit on a partition's writes in flight, and the append window of `windows`."""
+    entries, size = windows.append_window_entries, windows.append_window_bytes
+    for host in (machine.process.host for machine in cluster.machines.values() if machine.process is not None):
+        host.memory.operations_max = writes_max
+        for parts in (group.parts for group in host.replicas.groups.values()):
+            parts.use_settings(replace(parts.settings, append_window_entries=entries, append_window_bytes=size))
 
 
 def _missing_link(cluster: Cluster, faulty: list[Machine]) -> str:

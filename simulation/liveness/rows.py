@@ -133,12 +133,12 @@ def _heals(view: ClusterSnapshot) -> Samples:
     nodes = {node.id: node for node in view.catalog.nodes}
     for old in (node.id for node in nodes.values() if not is_serving(node)):
         successors = [node.id for node in nodes.values() if node.az == nodes[old].az and is_serving(node)]
-        if successors and all(map(view.is_too_slow_to_report, successors)):
-            continue
+        is_cut_off = bool(successors) and all(map(view.is_too_slow_to_report, successors))
         for one in (one for one in view.partitions if old in one.replicas and not one.target_replicas):
             # The catalog's leader must hear from a majority of the replicas (known limit "No majority").
             has_majority = 2 * sum(view.is_healthy([one.id], [node_id]) for node_id in one.replicas) > len(one.replicas)
-            is_healthy = has_majority and not view.is_waiting("repair" if nodes[old].lost else "drain", one.id)
+            is_waiting = view.is_waiting("repair" if nodes[old].lost else "drain", one.id)
+            is_healthy = has_majority and not (is_cut_off or is_waiting)
             moving = [other for other in view.catalog.partitions if other.target_replicas]
             measure = tuple(
                 (*other.target_replicas, other.is_move_stalled, _catch_up(view, other.id)) for other in moving

@@ -194,16 +194,20 @@ class ClusterSnapshot:
         if any(starmap(self.cluster.pipes.is_cut, both_ways)):
             return False
         # Known limit "Very slow link".
-        may_connect = sum(starmap(network.delay_s, both_ways)) < _HELLO_S_MAX
-        return may_connect or not self.running.keys() >= {one, other} or all(starmap(network.is_connected, both_ways))
+        if self._can_connect(one, other) or not self.running.keys() >= {one, other}:
+            return True
+        return all(starmap(network.is_connected, both_ways))
+
+    def _can_connect(self, one: str, other: str) -> bool:
+        network = self.cluster.network
+        return network.delay_s(one, other) + network.delay_s(other, one) < _HELLO_S_MAX
 
     def is_too_slow_to_report(self, node_id: str) -> bool:
         """Whether the node cannot open a stream to the catalog's leader, even a relayed one ("Very slow link")."""
-        leader, network = self.leaders.get(CATALOG_PARTITION), self.cluster.network
+        leader = self.leaders.get(CATALOG_PARTITION)
         if leader is None or self.is_linked(leader.node_id, node_id):
             return False
-        others = self.running.keys() - {node_id}
-        return all(network.delay_s(node_id, one) + network.delay_s(one, node_id) >= _HELLO_S_MAX for one in others)
+        return not any(self._can_connect(node_id, other) for other in self.running.keys() - {node_id})
 
     @cached_property
     def _stable_nodes(self) -> set[str]:
