@@ -66,7 +66,7 @@ class NodeHost:
         stop_process: Callable[[BaseException], None],
         keep_copy: Callable[[], str] | None = None,
     ) -> None:
-        self.settings, self.metrics = settings, metrics
+        self.settings, self.metrics, self.stop_process = settings, metrics, stop_process
         self.hybrid_clock = HybridClock(clock)
         self.memory = NodeWrites(settings.requests_bytes, settings.proposals_in_flight_max)
         self.transactions = TransactionStatistics(clock.wall_ms)
@@ -74,7 +74,6 @@ class NodeHost:
         self._known_catalog = KnownCatalog(clock.monotonic())
         self.directory = NodeDirectory(settings.node_id, settings.address, settings.founders, store)
         self._links, self._loop, self._monotonic = links, loop, clock.monotonic
-        self.stop_process = stop_process
         # Set by node.relay. `divert` returns True if it has taken a partition message, to send it around a cut link.
         self.divert: Callable[[str, int, PartitionMessage], bool] = lambda _node_id, _group_id, _message: False
         self.partition_message_seen: Callable[[str], None] = lambda _sender: None

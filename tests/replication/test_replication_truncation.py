@@ -38,7 +38,7 @@ def test_short_log_limit_does_not_force_a_close_follower_to_take_a_snapshot(entr
     assert entries_to_drop(log, SETTINGS, applied_index=entries, absent=[1], present=[]) > 0
 
 
-# ---------------------------------------------------------------------------------------------- writes during a snapshot
+# ---------------------------------------------------------------------------------------------- during a snapshot
 def payload(index: int) -> bytes:
     return b"%500d" % index
 
