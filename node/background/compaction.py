@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable
 
 from node.base.disk_space import DiskSpace
 from node.hosting.host import NodeHost
+from node.hosting.replica_registry import Replicas
 from node.machine.history import History
 from node.storage.compactor import Compactor, table_bytes
 from node.storage.rocks import RocksStore
@@ -46,7 +47,7 @@ class Reclaimer:
         self._written_bytes = 0
 
     async def run_once(self, deletions: Callable[[], object]) -> None:
-        """Compact if space is short. The result of `deletions` changes when a table, index or replica is deleted."""
+        """Compact if space is short. The result of `deletions` changes when a large part of the store is deleted."""
         if not self._space.shortage():
             return
         store, deleted = self._store, deletions()
@@ -59,6 +60,11 @@ class Reclaimer:
                 self._due.remove(family)
 
 
+def deletions_in(replicas: Replicas) -> object:
+    """Return a value that changes when a table, an index, a replica or a replica's spilled entries are deleted."""
+    return {key: (len(one.state.dropped_tables), one.group.journal.spill.deletions) for key, one in replicas.items()}
+
+
 async def keep_compacting(
     store: RocksStore, compactor: Compactor, host: NodeHost, monotonic: Callable[[], float]
 ) -> None:
@@ -69,7 +75,7 @@ async def keep_compacting(
         before_bytes = store.written_bytes
         await asyncio.sleep(INTERVAL_S)
         written_bytes = store.written_bytes - before_bytes
-        await reclaimer.run_once(lambda: {key: len(one.state.dropped_tables) for key, one in host.replicas.items()})
+        await reclaimer.run_once(lambda: deletions_in(host.replicas))
         began_at = monotonic()
         await compact_versions(compactor, [replica.state.history for replica in host.replicas.values()])
         live, files = host.replicas.history_bytes(), table_bytes(store, Family.HISTORY)

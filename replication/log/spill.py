@@ -29,6 +29,8 @@ class Spill:
         self._group_id = group_id
         self._needed_after: int | None = None
         self.segments: deque[Segment] = deque()
+        # How often entries that were kept have been deleted. Their space is free only after a compaction.
+        self.deletions = 0
 
     @property
     def payload_bytes(self) -> int:
@@ -40,15 +42,20 @@ class Spill:
     def add(self, segment: Segment) -> None:
         """Keep the segment if it is needed, and delete it otherwise."""
         self.segments.append(segment)
-        self.keep_after(self._needed_after)
+        self._delete_unneeded()
 
     def keep_after(self, index: int | None) -> None:
         """From now on, keep only the segments with entries after `index`. None keeps nothing."""
-        self._needed_after, last_index = index, 0
+        self._needed_after = index
+        self.deletions += self._delete_unneeded()
+
+    def _delete_unneeded(self) -> bool:
+        index, last_index = self._needed_after, 0
         while self.segments and (index is None or self.segments[0].last_index <= index):
             last_index = self.segments.popleft().last_index
         if last_index:
             self._store.delete_range(Family.LOG, self._key(0), self._key(last_index + 1))
+        return last_index > 0
 
     def delete_leftovers(self, base_index: int) -> None:
         """Delete what an earlier process has kept."""
@@ -61,7 +68,8 @@ class Spill:
         base, size = self.segments[0].base, 0
         entries = [base] if index == base.index else []
         start, end = self._key(index + len(entries)), self._key(self.segments[-1].last_index + 1)
-        for key, record in self._store.scan(Family.LOG, start, end):
+        # A frozen scan does not evict the blocks that clients read.
+        for key, record in self._store.freeze(Family.LOG)(start, end):
             entry = LogEntry(*decode_log_entry(key, record))
             if entry.index != index + len(entries):
                 break

@@ -16,7 +16,7 @@ from replication.messages import SHARED_APPEND, Kind, Message
 from replication.raft.engine import Engine
 from replication.raft.members import Members
 from replication.raft.progress import Progress, appends_replace_heartbeat, period_start
-from replication.raft.snapshot import SnapshotSenders
+from replication.raft.snapshot import SNAPSHOT_STALL_S, SnapshotSenders
 from replication.raft.truncation import RATIO_FOR_ABSENT_MAX, SPILL_RATIO_MAX, length_ratio
 from runtime.logs import get_logger
 
@@ -223,9 +223,10 @@ class Replicator:
     def _send_spilled(self, progress: Progress, now: float, *, is_heartbeat: bool) -> None:
         """Like `_send_appends`, but reads the entries from disk, and only as many as fit into one append."""
         journal, settings, term = self._journal, self._parts.settings, self._engine.term
-        if not is_heartbeat and (progress.probe_outstanding or progress.is_window_full(settings)):
+        is_waiting = progress.probe_outstanding or progress.is_window_full(settings)
+        if is_waiting and not is_heartbeat:
             return
-        entries = journal.spill.read(progress.next_index - 1, settings.append_bytes_max)
+        entries = journal.spill.read(progress.next_index - 1, 0 if is_waiting else settings.append_bytes_max)
         (_, index, log_term), checksum = entries[0], journal.spilled_checksum(entries[0])
         append = progress.next_append(entries, term, self._engine.commit_index, now, settings, checksum)
         if append is None:
@@ -314,16 +315,17 @@ class Replicator:
     def limit_spill(self) -> None:
         """Decide which truncated entries stay on disk, so that a follower does not need one snapshot after another."""
         journal, spill = self._journal, self._journal.spill
-        present = self.follower_indexes()[0]
+        # A short pause or a restart must not cost the follower another snapshot.
+        present = self.follower_indexes(SNAPSHOT_STALL_S)[0]
         index = min(
             [one for one in present if one >= journal.first_index or spill.has_entries_after(one)], default=None
         )
         has_room = spill.payload_bytes < SPILL_RATIO_MAX * self.snapshots.largest_bytes and self._parts.has_disk_space()
         spill.keep_after(index if has_room else None)
 
-    def follower_indexes(self) -> tuple[list[int], list[int]]:
+    def follower_indexes(self, silence_s: float = 0.0) -> tuple[list[int], list[int]]:
         """Return each follower's index after which it needs the log, in two lists: responsive and absent followers."""
-        since = self._parts.monotonic() - self._parts.settings.election_timeout_max_s
+        since = self._parts.monotonic() - max(silence_s, self._parts.settings.election_timeout_max_s)
         present: list[int] = []
         absent: list[int] = []
         for peer, progress in self.followers.items():

@@ -10,6 +10,7 @@ from replication.group import ReplicationSettings
 from replication.log.records import LOG_KEY, checksum_of
 from replication.messages import Kind
 from replication.ports import Family
+from replication.raft.snapshot import SNAPSHOT_STALL_S
 from replication.raft.truncation import entries_to_drop
 from simulation.scripted.lone import Lone
 
@@ -122,9 +123,13 @@ def run_short_of_space(lone: Lone) -> None:
 
 
 def lose_the_follower(lone: Lone) -> None:
+    lone.receive(Kind.APPEND_OK, lone.replica.term, "n3", index=lone.snapshot_index)
     lone.replica.peer_disconnected("n3")
-    for _ in range(11):
+    last_chance = lone.clock.monotonic() + SNAPSHOT_STALL_S - 0.15
+    while lone.clock.monotonic() < last_chance:
         heartbeat(lone)
+    assert stored_below_log(lone) > 0, "it may only have restarted"
+    heartbeat(lone)
 
 
 def step_down(lone: Lone) -> None:
@@ -148,3 +153,4 @@ def test_entries_that_were_kept_on_disk_are_deleted(copying: Lone, event) -> Non
     event(copying)
     heartbeat(copying)
     assert stored_below_log(copying) == 0
+    assert copying.replica.journal.spill.deletions == (event is not restart), "a compaction must free the space"
