@@ -158,7 +158,8 @@ class Transfer:
         Returns True when the transfer is over, so that the paused work gets a turn.
         """
         group, refused = self._group, self._group.members.refused_transfer
-        if self._target is not None and not (self._can_commit or self._is_invited):
+        # Once the pause has run out, this turn may have sent new entries, which must not count as progress.
+        if self._target is not None and not (self._can_commit or self._is_invited) and now < self.paused_until:
             self._wait_for_backlog(now, self._target)
         awaits_response = self._is_invited and refused <= self._refused
         if (is_idle or not self._can_commit) and not awaits_response and now < self.paused_until:

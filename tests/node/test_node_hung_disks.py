@@ -280,6 +280,19 @@ def test_leader_serves_for_a_moment_after_a_long_hand_over_has_failed():
     assert transfer.try_hand_over_to(105.5, target)
 
 
+def test_writes_that_resume_after_a_failed_hand_over_do_not_extend_its_pause():
+    _, slow = with_slow_leader(0.3)
+    group, transfer = slow.host.group(1), slow.host.replicas[1].transfer
+    target, other = group.members.peers
+    group.peer_disconnected(target)
+    assert transfer.try_hand_over_to(100.0, target)
+    assert not transfer.advance(100.0, is_idle=True)
+    # The turn in which the pause runs out sends new entries first.
+    group.leader.replicator.followers[other].next_index += 1
+    assert transfer.advance(100.6, is_idle=False)
+    assert transfer.try_hand_over_to(101.2, other)
+
+
 def test_slow_leader_hands_over_instead_of_waiting_for_its_commits_in_an_ordinary_transfer():
     _, slow = with_slow_leader(0.3)
     group, transfer = slow.host.group(1), slow.host.replicas[1].transfer
