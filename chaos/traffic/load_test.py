@@ -17,7 +17,7 @@ from router.http.authorization import DEFAULT_REGION
 from testbed.load import saved
 from testbed.load.planning import access_of, endpoints_of
 from testbed.load.result import ALL, LoadResult
-from testbed.load.runner import LoadPlan, Run, RunFailed
+from testbed.load.runner import LoadPlan, Run, RunFailed, now
 
 # A light closed loop, which leaves processor time for the probes. The target deletes the table after healing.
 light_plan = partial(
@@ -51,13 +51,16 @@ class LoadTest(Traffic):
         while not task.done() and not self._stopping.is_set():
             self.has_begun = run.began_s > 0
             await asyncio.sleep(POLL_INTERVAL_S)
+        self._measured_from_s = run.began_s + plan.warmup_s
+        if self.has_begun:
+            # Let the current second end, because only complete seconds become samples.
+            await asyncio.wait((task,), timeout=(self._measured_from_s - now()) % 1 + POLL_INTERVAL_S)
         if not run.interrupt() and not self.has_begun:
             task.cancel()
         try:
             self._result = replace(await task, interrupted=False)
         except RunFailed as error:
             raise TargetError(f"the load failed: {error}") from error
-        self._measured_from_s = run.began_s + plan.warmup_s
         saved.save(self._path.parent, self._result)
 
     def verdict(self) -> Verdict:
@@ -67,21 +70,24 @@ class LoadTest(Traffic):
         return Verdict(name=self.kind, held=total.done > 0, detail="; ".join((counts, *self._warnings)))
 
     def measurements(self, zero_s: float) -> tuple[list[Sample], list[Total]]:
-        """A load test does not record whether an error had an effect, so only throttling counts as a refusal."""
-        samples = [
-            Sample(
-                at_s=round(self._measured_from_s - zero_s + row.second, 3),
-                width_s=1.0,
-                kind=self.kind,
-                ok=row.done,
-                failed=row.throttled,
-                throttled=row.throttled,
-                unknown=row.failed - row.throttled,
-                p50_ms=row.p50_ms,
-                p99_ms=row.p99_ms,
-                max_ms=row.max_ms,
-            )
-            for row in (self._result.series if self._result else ())
-            if row.kind == ALL
-        ]
-        return samples, []
+        return (samples_of(self._result, self._measured_from_s - zero_s) if self._result else []), []
+
+
+def samples_of(result: LoadResult, from_s: float) -> list[Sample]:
+    """Return a sample for each complete second of a load test whose warm-up ended at `from_s`."""
+    return [
+        Sample(
+            at_s=round(from_s + row.second, 3),
+            width_s=1.0,
+            kind=LoadTest.kind,
+            ok=row.done,
+            failed=row.failed - row.unknown - row.not_sent,
+            throttled=row.throttled,
+            unknown=row.unknown,
+            not_sent=row.not_sent,
+            p50_ms=row.p50_ms,
+            p99_ms=row.p99_ms,
+            max_ms=row.max_ms,
+        )
+        for row in result.seconds_of(ALL, -int(result.warmup_s))
+    ]

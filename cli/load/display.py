@@ -12,7 +12,7 @@ from local.base.text_tables import FittedTable
 from runtime.plurals import counted
 from testbed.load import saved
 from testbed.load.compare import Comparison
-from testbed.load.result import NOT_SENT, KindTotal, LoadResult, error_rows
+from testbed.load.result import NOT_SENT, KindTotal, LoadResult, error_rows, latency_text
 
 ERRORS_SHOWN, FAULTS_SHOWN = 10, 5
 SIGNIFICANCE_TEXTS = {True: "[bold]yes[/]", False: "no", None: "runs too short"}
@@ -78,22 +78,24 @@ def total_table(result: LoadResult) -> FittedTable:
         "p99.9",
         "max",
         "errors",
-        *throttling_cells(result.all, result.all),
-        *(["not sent"] if result.all.not_sent else []),
+        *optional_cells(result.all, result.all),
     )
     table = FittedTable("", *headings, numbers=headings, drops=("mean ms", "p90", "successful", "p99.9"), lines=False)
     for one in (total for total in result.totals if total.kind != NOT_SENT):
         times = (one.mean_ms, one.p50_ms, one.p90_ms, one.p99_ms, one.p999_ms, one.max_ms)
         errors = [f"[red]{one.error_count:,}[/]" if one.error_count else "0"]
-        errors += throttling_cells(one, result.all).values()
-        errors += [f"{one.not_sent:,}"] if result.all.not_sent else []
-        table.add_row(one.kind, f"{one.done:,}", f"{one.per_s:,.0f}", *(f"{value:.2f}" for value in times), *errors)
+        errors += optional_cells(one, result.all).values()
+        table.add_row(one.kind, f"{one.done:,}", f"{one.per_s:,.0f}", *map(latency_text, times), *errors)
     return table
 
 
-def throttling_cells(row: KindTotal, total: KindTotal) -> dict[str, str]:
-    """Return a row's throttling cells, keyed by heading. Columns that are empty in `total` are omitted."""
-    columns = (("throttled", row.throttled_count, total.throttled), ("retried", row.retried_count, total.retried))
+def optional_cells(row: KindTotal, total: KindTotal) -> dict[str, str]:
+    """Return a row's counts of throttled, retried and unsent operations by heading, unless they are 0 in `total`."""
+    columns = (
+        ("throttled", row.throttled_count, total.throttled),
+        ("retried", row.retried_count, total.retried),
+        ("not sent", row.not_sent, total.not_sent),
+    )
     return {heading: f"[yellow]{count:,}[/]" if count else "0" for heading, count, shown in columns if shown}
 
 
@@ -120,8 +122,9 @@ def contention_table(result: LoadResult) -> FittedTable:
     headings = ("hot items", "per s", "cancelled", "p50 ms", "p99 ms")
     table = FittedTable("transactions", *headings, numbers=headings, drops=("p50 ms",), lines=False)
     for one in result.contention:
-        figures = f"{one.done / max(1, one.seconds):,.0f}", f"{one.cancelled_share:.1%}"
-        table.add_row(one.kind, f"{one.hot_items:.4g}", *figures, f"{one.p50_ms:.2f}", f"{one.p99_ms:.2f}")
+        cancelled = f"{one.cancelled_share:.1%}" if one.done or one.cancelled else "–"
+        figures = f"{one.done / max(1, one.seconds):,.0f}", cancelled
+        table.add_row(one.kind, f"{100 * one.hot_items:.4g}%", *figures, *map(latency_text, (one.p50_ms, one.p99_ms)))
     return table
 
 

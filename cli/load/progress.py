@@ -6,6 +6,7 @@ Invariant: printing never slows down the load, because the workers run in separa
 from __future__ import annotations
 
 import asyncio
+import math
 
 from rich.console import Console, Group, RenderableType
 from rich.live import Live
@@ -13,17 +14,24 @@ from rich.markup import escape
 from rich.text import Text
 
 from cli.console import show
-from cli.load.display import throttling_cells
+from cli.load.display import optional_cells
 from local.base.text_tables import FittedTable
-from testbed.load.recorder import Slice
-from testbed.load.result import ALL
+from testbed.load.result import KindTotal, latency_text
 from testbed.load.runner import Run, now
 from testbed.load.totals import kind_total
 
 REFRESHES_PER_S = 4
 # The display covers this many of the most recent complete seconds.
 WINDOW_SECONDS = 2
+# Every worker has reported a second this long after its end.
+REPORTED_AFTER_S = 0.5
 LINE_EVERY_S = 2.0
+
+
+def recent_seconds(at_s: float, warmup_s: float) -> range:
+    """Return the latest seconds that the load ran in full and that have been reported, `at_s` after the warm-up."""
+    end = math.floor(at_s - REPORTED_AFTER_S)
+    return range(max(end - WINDOW_SECONDS, -int(warmup_s)), end)
 
 
 class LoadDisplay:
@@ -59,19 +67,22 @@ class LoadDisplay:
             return f"warming up: {-at_s:.0f} s left"
         return f"running: {min(at_s, plan.seconds):.0f} s of {plan.seconds:g} s"
 
-    def _recent(self) -> dict[str, Slice]:
-        # The second before the current one may not have been reported yet.
-        current = int((now() - self._run.began_s - self._run.plan.warmup_s) // 1)
-        return self._run.totals.last(WINDOW_SECONDS, due=current - 2)
+    def _recent(self) -> list[KindTotal]:
+        """Return a row for each kind of operation, followed by the total."""
+        run, plan = self._run, self._run.plan
+        seconds = recent_seconds(now() - run.began_s - plan.warmup_s, plan.warmup_s)
+        return [kind_total(kind, one, len(seconds)) for kind, one in run.totals.during(seconds).items()]
 
     def _line(self) -> str:
         if self._run.phase != "running":
             return self._head()
-        one = kind_total(ALL, self._recent()[ALL], WINDOW_SECONDS)
+        one = self._recent()[-1]
         if not (one.done or one.failed or one.throttling_reasons):
             return self._head()
-        parts = [f"{one.per_s:.0f}/s", f"p50 {one.p50_ms:.1f} ms", f"p99 {one.p99_ms:.1f} ms"]
-        parts.append(f"{one.failed - one.throttled_count} errors")
+        parts = [f"{one.per_s:.0f}/s", f"p50 {latency_text(one.p50_ms, 1)} ms", f"p99 {latency_text(one.p99_ms, 1)} ms"]
+        parts.append(f"{one.error_count} errors")
+        if one.not_sent:
+            parts.append(f"{one.not_sent} not sent")
         if one.throttled:
             parts.append(f"{one.throttled_count} throttled")
         if one.retried:
@@ -82,13 +93,13 @@ class LoadDisplay:
         head = Text(self._head(), style="bold")
         if self._run.phase != "running":
             return head
-        rows = [kind_total(kind, one, WINDOW_SECONDS) for kind, one in self._recent().items()]
+        rows = self._recent()
         total = rows[-1]
-        figures = ("per s", "p50 ms", "p99 ms", "errors", *throttling_cells(total, total))
+        figures = ("per s", "p50 ms", "p99 ms", "errors", *optional_cells(total, total))
         table = FittedTable("", *figures, numbers=figures, lines=False)
         for row in rows:
-            errors = row.failed - row.throttled_count
-            counts = (f"[red]{errors}[/]" if errors else "0", *throttling_cells(row, total).values())
-            table.add_row(row.kind, f"{row.per_s:.0f}", f"{row.p50_ms:.1f}", f"{row.p99_ms:.1f}", *counts)
+            times = latency_text(row.p50_ms, 1), latency_text(row.p99_ms, 1)
+            errors = f"[red]{row.error_count}[/]" if row.error_count else "0"
+            table.add_row(row.kind, f"{row.per_s:.0f}", *times, errors, *optional_cells(row, total).values())
         reasons = [Text(f"throttled: {reason}", style="yellow") for reason in total.throttling_reasons]
         return Group(head, table, *reasons, Text("Press Ctrl-C to stop and show the results so far", style="dim"))

@@ -130,12 +130,11 @@ class Clients:
             pass
         now_s = self._now()
         for _ in range(schedule.drop()):
-            self._recorder.failed(NOT_SENT, now_s, now_s, NO_CLIENT)
+            self._recorder.failed(NOT_SENT, now_s, NO_CLIENT)
 
     async def _client(self, number: int, dispatcher: Dispatcher) -> None:
         def retried(reason: str) -> None:
-            assert due_s is not None, "only operations are retried"
-            self._recorder.retried(operation.kind, due_s, self._now(), reason)
+            self._recorder.retried(operation.kind, self._now(), reason)
 
         ON_RETRIED.set(retried)
         while (due_s := await dispatcher.next()) is not None:
@@ -149,18 +148,18 @@ class Clients:
             try:
                 response = await self._driver.call(client, request.action, request.body)
             except CallFailed as failed:
-                self._failed(operation.kind, request, due_s, failed)
+                self._failed(operation.kind, request, failed)
                 return not failed.code.startswith(NOT_SENT)
             self._generator.on_success(request, response)
             if self._ledger is not None:
                 self._record_writes(self._ledger, request, acknowledged_inserts(request, response, self._table))
             if items := unprocessed_items(response):
-                self._recorder.done_in_part(operation.kind, due_s, self._now(), items)
+                self._recorder.done_in_part(operation.kind, self._now(), items)
                 return True
         self._recorder.done(operation.kind, due_s, self._now())
         return True
 
-    def _failed(self, kind: str, request: Request, due_s: float, failed: CallFailed) -> None:
+    def _failed(self, kind: str, request: Request, failed: CallFailed) -> None:
         self._generator.on_failure(request, failed.code, failed.response)
         if self._ledger is not None:
             for number in request.inserts:
@@ -168,7 +167,8 @@ class Clients:
             if failed.is_unknown:
                 for number in request.updates:
                     self._ledger.update(number, is_known=False)
-        self._recorder.failed(kind, due_s, self._now(), failed.code, failed.throttling_reason)
+        is_unknown = failed.is_unknown and bool(request.inserts or request.updates)
+        self._recorder.failed(kind, self._now(), failed.code, failed.throttling_reason, is_unknown=is_unknown)
         if failed.message and failed.code != CONDITION_FAILED:
             self.first_messages.setdefault(failed.code, failed.message)
             if failed.throttling_reason:

@@ -12,7 +12,7 @@ from dataclasses import dataclass, fields
 from itertools import pairwise
 from statistics import fmean, variance
 
-from testbed.load.result import LoadResult, Second
+from testbed.load.result import NOT_SENT, LoadResult, Second
 
 # The minimum number of one-second samples for estimating the noise.
 SECONDS_MIN = 8
@@ -73,14 +73,16 @@ FIGURES: dict[str, tuple[str, Callable[[Second], float]]] = {
 
 
 def compare(first: LoadResult, second: LoadResult) -> Comparison:
-    """Compare the throughput and latency of each kind of operation that succeeded in both runs."""
+    """Compare the throughput of each kind of operation that both runs sent, and its latency if it succeeded in both."""
     totals = {one.kind: one for one in second.totals}
     found = []
     for total in first.totals:
         other = totals.get(total.kind)
-        if other is None or not (total.done and other.done):
+        if other is None or total.kind == NOT_SENT:
             continue
         for figure, (name, of_second) in FIGURES.items():
+            if of_second is not _rate and not (total.done and other.done):
+                continue
             before, after = getattr(total, name), getattr(other, name)
             samples = [_samples(run, total.kind, of_second) for run in (first, second)]
             found.append(

@@ -9,6 +9,7 @@ readable by any HDR histogram tool (format V2, base64, in microseconds; see test
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 
 from testbed.load.hdr_format import Scale, from_text, to_text
@@ -59,14 +60,14 @@ class Latencies:
             self._add(index, count)
 
     def percentiles_ms(self, shares: Sequence[float]) -> list[float]:
-        """Return the latency in ms at each quantile (0 to 1) in `shares`, or zeros if the histogram is empty."""
+        """Return the nearest-rank latency in ms at each quantile (0 to 1) in `shares`, or zeros if there is none."""
         if not self.count:
             return [0.0] * len(shares)
         found = {}
         buckets = iter(sorted(self._counts.items()))
         index, reached = next(buckets)
         for share in sorted(set(shares)):
-            wanted = max(int(min(share * 100, 100.0) * self.count / 100 + 0.5), 1)
+            wanted = max(math.ceil(min(share, 1.0) * self.count), 1)
             while reached < wanted:
                 index, more = next(buckets)
                 reached += more

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import csv
 import io
+from collections.abc import Mapping
 from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
 from typing import NamedTuple
@@ -25,6 +26,15 @@ ALL = "all"
 # code of an operation that reached no endpoint.
 NOT_SENT = "not sent"
 NO_CLIENT = "no client was free until the end"
+
+
+def count_not_sent(errors: Mapping[str, int]) -> int:
+    return sum(count for code, count in errors.items() if code.startswith((NOT_SENT, NO_CLIENT)))
+
+
+def latency_text(ms: float, digits: int = 2) -> str:
+    """Format a latency. Results store 0 if no operation succeeded, and a measured latency is never 0."""
+    return f"{ms:.{digits}f}" if ms else "–"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -82,7 +92,7 @@ class KindTotal:
     @property
     def not_sent(self) -> int:
         """The number of failed operations that never reached an endpoint."""
-        return sum(count for code, count in self.errors.items() if code.startswith((NOT_SENT, NO_CLIENT)))
+        return count_not_sent(self.errors)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -99,6 +109,9 @@ class Second:
     # The number of failed operations that were throttled, and of throttled attempts that the SDK retried.
     throttled: int = 0
     retried: int = 0
+    # The number of failed operations that reached no endpoint, and of failed writes that may have taken effect.
+    not_sent: int = 0
+    unknown: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

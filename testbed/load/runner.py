@@ -103,6 +103,7 @@ class Run:
             self._reader.stop()
         elif self.phase == "running" and not self._interrupted_s:
             self._interrupted_s = now()
+            self.totals.end_early(self._interrupted_s - self.began_s - self.plan.warmup_s)
             self._pool.stop()
         else:
             return False

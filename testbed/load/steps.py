@@ -15,6 +15,8 @@ class Steps:
         """`shares` must not be empty."""
         self.shares = tuple(shares)
         self._seconds = seconds
+        # Only these count towards the steps' figures. An interrupted run lowers the number.
+        self.whole_seconds = int(seconds)
 
     def index(self, second: float) -> int:
         """Return the index of the step at a given second of the measured time. The warm-up uses the first step."""
@@ -26,4 +28,4 @@ class Steps:
 
     def length_s(self, index: int) -> int:
         """Return the number of whole seconds in a step, which is 0 if the run is too short to include it."""
-        return sum(self.index(second) == index for second in range(int(self._seconds)))
+        return sum(self.index(second) == index for second in range(self.whole_seconds))

@@ -1,7 +1,6 @@
 """Sums the per-second reports of all workers, for the progress display and the result. No I/O.
 
-Invariant: a second is complete once every worker has reported it. Until then the progress display may undercount, but
-the result never does.
+Invariant: a rate divides only the operations that ended within a period by the length of that period.
 """
 
 from __future__ import annotations
@@ -12,7 +11,7 @@ from dataclasses import replace
 from typing import Any
 
 from testbed.load.recorder import Slice
-from testbed.load.result import ALL, Contention, KindTotal, Second
+from testbed.load.result import ALL, Contention, KindTotal, Second, count_not_sent
 from testbed.load.steps import Steps
 from testbed.load.transfers import CANCELLED
 
@@ -44,25 +43,26 @@ class Totals:
             kinds.setdefault(kind, Slice()).add(reported)
             if second >= 0:
                 self._measured.setdefault(kind, Slice()).add(reported)
-                if self._steps is not None and kind in TRANSACTIONS:
+                if self._steps is not None and kind in TRANSACTIONS and second < self._steps.whole_seconds:
                     self._by_step.setdefault((self._steps.index(second), kind), Slice()).add(reported)
         newest = max(self._recent)
         for old in [one for one in self._recent if one < newest - SECONDS_KEPT]:
             self._condense(old)
+
+    def end_early(self, elapsed_s: float) -> None:
+        """Note that the run is being interrupted after `elapsed_s` measured seconds."""
+        if self._steps is not None:
+            self._steps.whole_seconds = min(self._steps.whole_seconds, int(elapsed_s))
 
     def _condense(self, number: int) -> None:
         for kind, one in with_total(self._recent.pop(number)).items():
             row, before = _second(number, kind, one), self._rows.get((number, kind))
             self._rows[number, kind] = row if before is None else _joined(before, row)
 
-    def last(self, seconds: int, due: int) -> dict[str, Slice]:
-        """Return the sums over the most recent `seconds` seconds, for each kind and in total.
-
-        Workers do not report a second in which nothing ended, so a missing second up to `due` counts as empty.
-        """
+    def during(self, seconds: range) -> dict[str, Slice]:
+        """Return the sums over some recent seconds, for each kind and in total."""
         found: dict[str, Slice] = {}
-        newest = max([due, *self._recent])
-        for number in range(newest - seconds + 1, newest + 1):
+        for number in seconds:
             for kind, one in self._recent.get(number, {}).items():
                 found.setdefault(kind, Slice()).add(one)
         return with_total(found)
@@ -130,6 +130,8 @@ def _joined(first: Second, second: Second) -> Second:
         failed=first.failed + second.failed,
         throttled=first.throttled + second.throttled,
         retried=first.retried + second.retried,
+        not_sent=first.not_sent + second.not_sent,
+        unknown=first.unknown + second.unknown,
         max_ms=max(first.max_ms, second.max_ms),
     )
 
@@ -174,4 +176,6 @@ def _second(number: int, kind: str, one: Slice) -> Second:
         max_ms=one.latencies.max_ms,
         throttled=one.throttled.total(),
         retried=one.retried.total(),
+        not_sent=count_not_sent(one.errors),
+        unknown=one.unknown,
     )

@@ -78,7 +78,7 @@ class Worker:
         if shares:
             steps = Steps(shares, config.seconds)
             self._generator.vary_hot_items(lambda: steps.share(now() - from_s))
-        recorder = Recorder(from_s)
+        recorder = Recorder(from_s, config.seconds)
         ledger = Ledger(config.workload.records, config.worker, config.workers) if config.ledger_file else None
         clients = self._clients = Clients(self._driver, self._generator, self._table, recorder, ledger, now)
         # Exclude long-lived objects from garbage collection, because a full collection would pause all clients.

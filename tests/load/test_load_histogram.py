@@ -37,6 +37,14 @@ def test_merged_histograms_match_the_exact_percentiles() -> None:
     assert merged.mean_ms == pytest.approx(sum(values) / len(values) * 1000, rel=0.002)
 
 
+@pytest.mark.parametrize(("count", "share"), [(60, 0.99), (600, 0.999), (6, 0.9)])
+def test_percentile_of_few_operations_does_not_hide_the_slowest(count: int, share: float) -> None:
+    latencies = Latencies()
+    for seconds in [0.001] * (count - 1) + [1.0]:
+        latencies.record(seconds)
+    assert latencies.percentiles_ms([share]) == [pytest.approx(1000, rel=0.001)]
+
+
 def test_out_of_range_latencies_are_clamped() -> None:
     latencies = Latencies()
     latencies.record(0.0)
@@ -101,24 +109,25 @@ def test_operations_are_counted_in_the_second_in_which_they_complete() -> None:
     recorder.done("read", 99.0, 99.5)
     recorder.done("read", 99.9, 100.4)
     recorder.done("read", 100.1, 101.2)
-    recorder.failed("write", 101.0, 101.5, "ThrottlingException")
+    recorder.failed("write", 101.5, "ThrottlingException")
     recorder.done("read", 102.0, 102.1)
     totals = Totals()
     first = recorder.take(102.0)
     for event in first + recorder.take(float("inf")):
         totals.add(json.loads(json.dumps(event)))
-    assert [event["second"] for event in first] == [-1, 1]
+    assert [event["second"] for event in first] == [-1, 0, 1]
     assert recorder.take(float("inf")) == []
     assert [(row.second, row.kind, row.done, row.failed) for row in totals.series() if row.kind != ALL] == [
-        (-1, "read", 2, 0),
+        (-1, "read", 1, 0),
+        (0, "read", 1, 0),
         (1, "read", 1, 0),
         (1, "write", 0, 1),
         (2, "read", 1, 0),
     ]
     read, write, together = totals.summary(2.0)
-    assert (read.done, read.per_s) == (2, 0.5), "a response after the end counts in the total, but not in the rate"
+    assert (read.done, read.per_s) == (3, 1.0), "a response after the end counts in the total, but not in the rate"
     assert write.errors == {"ThrottlingException": 1}
-    assert (together.kind, together.done, together.failed) == (ALL, 2, 1)
+    assert (together.kind, together.done, together.failed) == (ALL, 3, 1)
 
 
 def test_late_sample_is_counted_after_its_histogram_was_discarded() -> None:
@@ -129,8 +138,8 @@ def test_late_sample_is_counted_after_its_histogram_was_discarded() -> None:
             recorder.done("read", second + 0.1, second + 0.2 + position / 10)
         for event in recorder.take(float("inf")):
             totals.add(event)
-    assert totals.last(100, due=0)["read"].latencies.count < 100
-    assert "read" not in totals.last(2, due=50), "old seconds must not be shown as the current rate"
+    assert totals.during(range(100))["read"].latencies.count < 100
+    assert "read" not in totals.during(range(49, 51)), "old seconds must not be shown as the current rate"
     rows = {row.second: row.done for row in totals.series() if row.kind == "read"}
     assert rows == dict.fromkeys(range(40), 4) | {3: 8}
     assert totals.summary(40.0)[0].done == 164

@@ -35,7 +35,7 @@ def measured(seed: int, *, rate: float = 100.0, slower: float = 1.0, seconds: in
         for _ in range(int(rate * level)):
             took_s = random.lognormvariate(-6, 0.4) * slower * level
             recorder.done("read", second + 0.5, second + 0.5 + took_s)
-        recorder.failed("update", second + 0.1, second + 0.2, "ThrottlingException")
+        recorder.failed("update", second + 0.2, "ThrottlingException")
     totals = Totals()
     for event in recorder.take(float("inf")):
         totals.add(event)
@@ -74,7 +74,7 @@ def test_saved_result_loads_unchanged_and_an_invalid_one_is_refused(tmp_path: Pa
     assert load(tmp_path / saved.RESULT) == result
     assert (tmp_path / saved.REPORT).exists()
     lines = to_csv(result).splitlines()
-    assert lines[0] == "second,kind,done,failed,p50_ms,p99_ms,max_ms,throttled,retried"
+    assert lines[0] == "second,kind,done,failed,p50_ms,p99_ms,max_ms,throttled,retried,not_sent,unknown"
     assert len(lines) == 1 + 5 * 3
     document = json.loads((tmp_path / saved.RESULT).read_text())
     for change, reason in (({"format": 2}, "expected format 1"), ({"seed": "x"}, "seed: "), ({"totals": []}, "format")):
@@ -200,7 +200,7 @@ def contended() -> LoadResult:
         for number in range(20):
             at_s = second + number / 20
             if number < cancelled:
-                recorder.failed("transfer", at_s, at_s, "TransactionCanceledException")
+                recorder.failed("transfer", at_s, "TransactionCanceledException")
             else:
                 recorder.done("transfer", at_s, at_s + 0.002)
     for event in recorder.take(float("inf")):

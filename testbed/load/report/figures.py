@@ -27,7 +27,8 @@ WARMUP_FILL = "rgba(138, 143, 152, 0.16)"
 _RATE_PX = 190
 # The rows of bars in the timeline.
 _COUNTS: dict[str, Callable[[Second], int]] = {
-    "errors": lambda one: one.failed - one.throttled,
+    "errors": lambda one: one.failed - one.throttled - one.not_sent,
+    "operations not sent": lambda one: one.not_sent,
     "throttled operations": lambda one: one.throttled,
     "throttled and retried attempts": lambda one: one.retried,
 }
@@ -44,7 +45,8 @@ def timeline(result: LoadResult) -> Figure:
     """Chart the rate, latency, errors and throttling of each kind of operation on a shared time axis."""
     traces: list[Trace] = []
     kinds = sorted({one.kind for one in result.series} - {ALL, NOT_SENT})
-    first = int(result.timeline.span_s[0])
+    # A warm-up can begin within a second, whose count is then not a rate.
+    first = max(int(result.timeline.span_s[0]), -int(result.warmup_s))
     by_kind = {kind: result.seconds_of(kind, first) for kind in kinds}
     for kind, own in by_kind.items():
         points = [(row.second + 0.5, row.done, row.p50_ms, row.p99_ms, row.max_ms) for row in own]
@@ -56,8 +58,8 @@ def timeline(result: LoadResult) -> Figure:
             if any(counts):
                 traces.append(bars(kind, x, counts, RATE_HOVER, kind_color(kind)) | {"yaxis": f"y{number}"})
     figure = result.timeline.figure(traces, [f"{what} per second" for what in shown])
-    if first < 0:
-        figure["layout"]["shapes"].append(shade(first, 0, WARMUP_FILL, WARMUP_FILL))
+    if (from_s := result.timeline.span_s[0]) < 0:
+        figure["layout"]["shapes"].append(shade(from_s, 0, WARMUP_FILL, WARMUP_FILL))
     return figure
 
 
@@ -86,7 +88,7 @@ def contention(result: LoadResult) -> Figure:
     """Chart the cancellation rate of each kind of transaction against the percentage of hot items."""
     traces = []
     for kind in dict.fromkeys(one.kind for one in result.contention):
-        own = [one for one in result.contention if one.kind == kind]
+        own = [one for one in result.contention if one.kind == kind and (one.done or one.cancelled)]
         x, y = [100 * one.hot_items for one in own], [round(100 * one.cancelled_share, 2) for one in own]
         traces.append(line(kind, x, y, "%{y} % cancelled at %{x} %", kind_color(kind)) | {"marker": {"size": 6}})
     # Plotly's default ticks on a logarithmic axis would label 0.2 as "2".

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from testbed.load.compare import Comparison
 from testbed.load.report import figures
-from testbed.load.result import ALL, NOT_SENT, LoadResult, error_rows
+from testbed.load.result import ALL, NOT_SENT, LoadResult, error_rows, latency_text
 from testbed.reports.page import draw
 
 
@@ -25,6 +25,7 @@ def render(result: LoadResult) -> str:
         status=status_of(result),
         colors={kind: figures.kind_color(kind) for kind in kinds},
         errors=error_rows(result.totals),
+        latency_text=latency_text,
     )
 
 
