@@ -14,6 +14,8 @@ from chaos.splits import HotThrottling
 from runtime.plurals import counted
 from testbed.histories.percentiles import percentile
 
+NOT_MEASURED = "not measured"
+
 
 @dataclass(slots=True)
 class Measurements:
@@ -48,11 +50,12 @@ def evaluate(expect: Expectations, seen: Measurements) -> list[Expectation]:
     found += _locks(expect, seen.locks)
     if expect.elections is not None:
         held = seen.elections is not None and seen.elections <= expect.elections
-        found.append(_expectation("elections", f"at most {expect.elections}", str(seen.elections), held))
+        measured = NOT_MEASURED if seen.elections is None else counted(seen.elections, "new term")
+        found.append(_expectation("elections", f"at most {expect.elections}", measured, held))
     if expect.failed_requests is not None:
         failed = sum(total.failed + total.unknown + total.not_sent for total in seen.totals)
-        wanted = f"at most {expect.failed_requests}"
-        found.append(_expectation("failed_requests", wanted, str(failed), failed <= expect.failed_requests))
+        measured, held = (str(failed), failed <= expect.failed_requests) if seen.totals else (NOT_MEASURED, False)
+        found.append(_expectation("failed_requests", f"at most {expect.failed_requests}", measured, held))
     if expect.throttled_percent_after_split is not None:
         found += _throttling(expect.throttled_percent_after_split, seen.hot_writes)
     for name in expect.rebuilt:
@@ -69,20 +72,20 @@ def _locks(expect: Expectations, locks: Locks | None) -> list[Expectation]:
     """Check that transactions released all their locks, and did so within the limits."""
     if locks is None:
         wanted = expect.locked_ms is not None or expect.recovered_transactions is not None
-        return [_expectation("locks", "transaction locks are measured", "not measured", False)] if wanted else []
+        return [_expectation("locks", "transaction locks are measured", NOT_MEASURED, False)] if wanted else []
     left = f"{counted(locks.open_at_end, 'lock')} still held" if locks.open_at_end else "no locks held"
     found = [_expectation("locks", "no item stays locked", left, not locks.open_at_end)]
     for figure, limit in expect.locked_ms.model_dump().items() if expect.locked_ms is not None else ():
         if limit is not None:
             value: float = getattr(locks, f"{figure}_ms")
-            measured = f"{value:.0f} ms ({counted(locks.seen, 'lock')})" if locks.seen else "not measured"
+            measured = f"{value:.0f} ms ({counted(locks.seen, 'lock')})" if locks.seen else NOT_MEASURED
             found.append(
                 _expectation(
                     "locked_ms", f"{figure} at most {limit:g} ms", measured, bool(locks.seen) and value <= limit
                 )
             )
     if expect.recovered_transactions is not None:
-        wanted_text = f"at least {expect.recovered_transactions} finished by a leader instead of a router"
+        wanted_text = f"at least {counted(expect.recovered_transactions, 'time')}, a leader finishes one for a router"
         held = locks.recovered >= expect.recovered_transactions
         found.append(_expectation("recovered_transactions", wanted_text, str(locks.recovered), held))
     return found
@@ -94,7 +97,7 @@ def _throttling(percent_max: float, hot_writes: HotThrottling | None) -> list[Ex
     if hot_writes is None:
         return [_expectation("throttled", wanted, "the partition did not split", False)]
     before, after = (
-        f"{throttled} of {counted(count, 'hot write')} ({throttled / max(1, count):.1%})"
+        f"{throttled} of {counted(count, 'hot write')} ({throttled / count:.1%})" if count else NOT_MEASURED
         for throttled, count in (
             (hot_writes.throttled_before, hot_writes.before),
             (hot_writes.throttled_after, hot_writes.after),
@@ -133,14 +136,13 @@ def _effects(label: str, effect: Effect, seen: Measurements) -> list[Expectation
         ("write_p99_ms", effect.write_p99_ms, seen.slowest_writes_ms),
     ):
         if least_ms is not None:
-            # A missing measurement counts as no effect.
-            figures = [values.get(number, 0.0) for number in numbers]
-            measured = ", ".join(f"{figure:.0f} ms" for figure in figures) or "not measured"
-            held = bool(figures) and min(figures) >= least_ms
+            figures = [values.get(number) for number in numbers] or [None]
+            measured = ", ".join(NOT_MEASURED if figure is None else f"{figure:.0f} ms" for figure in figures)
+            held = all(figure is not None and figure >= least_ms for figure in figures)
             found.append(_expectation(name, f"at least {least_ms:g} ms each time ({label})", measured, held))
     if effect.leads_again:
         back = [_leads_again(seen.faults[number], seen.leaders) for number in numbers]
-        measured = ", ".join(back) or "not measured"
+        measured = ", ".join(node or "no victim did" for node in back) or NOT_MEASURED
         found.append(
             _expectation("leads_again", f"a victim becomes leader again ({label})", measured, bool(back) and all(back))
         )
@@ -158,7 +160,7 @@ def _gaps(name: str, bounds: Bounds, gaps: Sequence[Gap]) -> list[Expectation]:
     found = []
     for figure, limit in bounds.model_dump().items():
         if limit is not None:
-            measured = f"{figures[figure]:.0f} ms ({counted(len(values), 'fault')})" if values else "not measured"
+            measured = f"{figures[figure]:.0f} ms ({counted(len(values), 'fault')})" if values else NOT_MEASURED
             held = bool(values) and figures[figure] <= limit
             found.append(_expectation(name, f"{figure} at most {limit:g} ms", measured, held))
     return found

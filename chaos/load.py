@@ -22,8 +22,7 @@ from chaos.scenario import WorkloadSpec
 from chaos.targets.base import Target, TargetError
 from chaos.targets.local import LocalTarget
 from chaos.targets.regions import regions_of
-from chaos.targets.running import RunningTarget
-from chaos.workloads.agreement import replicas_agree
+from chaos.workloads.agreement import agreement, compare_partitions, stale_reads
 from chaos.workloads.backups import Backups
 from chaos.workloads.bank import Bank
 from chaos.workloads.base import Workload, WorkloadError
@@ -54,6 +53,8 @@ Result = TypeVar("Result")
 
 
 class WorkloadRunner:
+    skips_agreement = False
+
     def __init__(self, target: Target, spec: WorkloadSpec, seed: int, log: ClientLog, table: str) -> None:
         self._table = table
         self._target = target
@@ -67,11 +68,6 @@ class WorkloadRunner:
         self._sessions: list[Session] = []
         self._workloads: list[Workload] = []
         self._running: Any = None
-
-    @property
-    def skips_agreement(self) -> bool:
-        """Whether the user's cluster has all routers in one AZ, so that reads reach only one replica."""
-        return isinstance(self._target, RunningTarget) and len({pool.az for pool in self._sessions[0].pools}) == 1
 
     def setup(self) -> None:
         """Create the table and set up the workloads. Raises TargetError."""
@@ -102,10 +98,17 @@ class WorkloadRunner:
 
     def check(self) -> list[Verdict]:
         """Run the workloads' final checks, after all faults have been healed. Raises TargetError."""
+        for session in self._sessions:
+            session.is_measuring = False
         try:
-            return self._await(self._check(), CHECK_TIMEOUT_S)
+            found = self._await(self._check(), CHECK_TIMEOUT_S)
+            # With several regions, `Regions` compares the regions instead.
+            if self._spec.regions is None:
+                partitions = compare_partitions(self._target)
+                found.append(agreement(partitions, self._await(stale_reads(self._sessions[0]), CHECK_TIMEOUT_S)))
         except WorkloadError as error:
             raise TargetError(str(error)) from error
+        return found
 
     def close(self) -> None:
         if self._thread.is_alive():
@@ -128,6 +131,9 @@ class WorkloadRunner:
         for task in others:
             task.cancel()
         await asyncio.gather(*others, return_exceptions=True)
+        for session in self._sessions:
+            for pool in session.pools:
+                pool.close()
         self._loop.stop()
 
     async def _setup(self) -> None:
@@ -149,9 +155,6 @@ class WorkloadRunner:
             self._workloads.append(Encryption(self._sessions[0], self._target, **dict(self._spec.encryption)))
         for workload in self._workloads:
             await workload.setup()
-        # Exclude the setup's requests from the measurements.
-        self._log.operations.clear()
-        self._log.errors.clear()
 
     def _make_workloads(self, session: Session) -> list[Workload]:
         """Create the workloads. This can block, because choosing keys for an encrypted table takes requests."""
@@ -170,16 +173,6 @@ class WorkloadRunner:
         found: list[Verdict] = []
         for workload in self._workloads:
             found += await workload.check()
-        # With several regions, each has one router and so reads one replica. `Regions` compares the regions instead.
-        if self._spec.regions is None and not self.skips_agreement:
-            roster = self._target.roster
-            # A node that holds no data partition cannot serve a read.
-            holders = {node for partition in roster.layout.partitions if partition.id for node in partition.replicas}
-            nodes = {node: roster.zones[node] for node in holders}
-            found.append(await replicas_agree(self._sessions[0], nodes))
-        for session in self._sessions:
-            for pool in session.pools:
-                pool.close()
         return found
 
 

@@ -1,7 +1,7 @@
 """Measures how long transactions lock items, by polling the nodes from a separate thread.
 
 Durations are those that the partitions report, from a partition's vote to the end of the transaction, across any leader
-changes.
+changes. A node reports only its last 100 locks, so some can be missed under heavy load or when it is killed.
 """
 
 from __future__ import annotations
@@ -51,8 +51,9 @@ class LockWatch:
         self._thread = threading.Thread(target=self._run, name="locks", daemon=True)
         self._zero_s = time.monotonic()
         # Keyed by transaction id and partition.
-        self._ended: dict[tuple[bytes, int], Lock] = {}
-        self._open: dict[tuple[bytes, int], Lock] = {}
+        self._locks: dict[tuple[bytes, int], Lock] = {}
+        self._open: set[tuple[bytes, int]] = set()
+        self._before_run: set[tuple[bytes, int]] = set()
         # Each node's last reported count of recovered transactions. The count restarts with the node.
         self._recovered: dict[str, int] = {}
         self.recovered = 0
@@ -60,7 +61,13 @@ class LockWatch:
     def begin(self, zero_s: float) -> None:
         """Start polling. The monotonic time `zero_s` is the origin of the run's clock."""
         self._zero_s = zero_s
+        self._poll()
+        self.discard_earlier()
         self._thread.start()
+
+    def discard_earlier(self) -> None:
+        """Exclude what has been noted so far. A node also reports the transactions that preceded the run."""
+        self._before_run, self.recovered = self._locks.keys() - self._open, 0
 
     def stop(self) -> None:
         """Stop polling, after giving open locks up to RELEASE_TIMEOUT_S to be released."""
@@ -88,23 +95,28 @@ class LockWatch:
     def note(self, replies: Iterable[pb.TransactionsReply], wall_ms: int) -> None:
         """Record the nodes' replies, which arrived at the wall-clock time `wall_ms`."""
         now_s = time.monotonic() - self._zero_s
-        self._open = {}
         for reply in replies:
+            # A lock stays open until its partition's leader no longer reports it. Silence does not release it.
+            self._open = {place for place in self._open if place[1] not in reply.led_partitions}
             for ended in reply.ended:
-                place = ended.id, ended.partition
-                if place not in self._ended:
-                    # A fault may have skewed the node's clock, so clamp times that are in the future.
-                    ago_s = max(0.0, (wall_ms - ended.ended_at_ms) / 1000)
-                    self._ended[place] = Lock(now_s - ago_s, ended.locked_ms)
+                # A fault may have skewed the node's clock, so clamp times that are in the future.
+                ago_s = max(0.0, (wall_ms - ended.ended_at_ms) / 1000)
+                self._keep_longest((ended.id, ended.partition), Lock(now_s - ago_s, ended.locked_ms))
             for held in reply.open:
-                self._open[held.id, held.partition] = Lock(now_s, held.locked_ms)
+                self._open.add((held.id, held.partition))
+                self._keep_longest((held.id, held.partition), Lock(now_s, held.locked_ms))
             before = self._recovered.get(reply.node_id, 0)
             self.recovered += reply.recovered - (before if reply.recovered >= before else 0)
             self._recovered[reply.node_id] = reply.recovered
 
+    def _keep_longest(self, place: tuple[bytes, int], lock: Lock) -> None:
+        """A leader reports an end when it proposes it. If that entry is lost, its successor reports a longer lock."""
+        if place not in self._locks or lock.locked_ms > self._locks[place].locked_ms:
+            self._locks[place] = lock
+
     def result(self, faults: Sequence[FaultSpan]) -> Locks:
-        """Summarize the locks. A lock that is still held counts with its duration so far."""
-        locks = [*self._ended.values(), *self._open.values()]
+        """Summarize the locks. One whose end was not seen counts with the duration that was last reported."""
+        locks = [lock for place, lock in self._locks.items() if place not in self._before_run]
         times_ms = sorted(float(lock.locked_ms) for lock in locks)
         return Locks(
             seen=len(locks),

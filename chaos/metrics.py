@@ -49,7 +49,8 @@ def with_requests(move: Move, operations: Iterable[Operation]) -> Move:
     """Return a copy of `move` with statistics of the requests that were in flight during the move."""
     during = [one for one in operations if one.began_s <= move.ended_s and one.ended_s >= move.began_s]
     figures = _statistics(during)
-    return replace(move, requests=len(during), failed_requests=len(during) - figures["ok"], p99_ms=figures["p99_ms"])
+    failed = figures["failed"] + figures["unknown"] + figures["not_sent"]
+    return replace(move, requests=len(during), failed_requests=failed, p99_ms=figures["p99_ms"])
 
 
 class _Statistics(TypedDict):
@@ -68,6 +69,8 @@ def _statistics(operations: Iterable[Operation]) -> _Statistics:
     failed = unknown = not_sent = 0
     times = []
     for operation in operations:
+        if operation.is_cancelled:
+            continue
         if operation.outcome is CallOutcome.OK:
             times.append((operation.ended_s - operation.began_s) * 1000)
         elif not operation.was_sent:
@@ -107,8 +110,10 @@ def gaps(
     for (kind, partition, _), own in probes.items():
         sent = sorted(probe.began_s for probe in own)
         successes = sorted(probe.ended_s for probe in own if probe.outcome is CallOutcome.OK)
+        # A gap that no success ends lasts as long as the key was probed, and likewise for its start.
+        edges = [sent[0], *successes, max(probe.ended_s for probe in own)]
         for number, fault in enumerate(faults):
-            periods[number, kind, partition].append(_longest_gap(fault, faults, sent, successes))
+            periods[number, kind, partition].append(_longest_gap(fault, faults, sent, edges))
     found = []
     for (number, kind, partition), by_key in sorted(periods.items()):
         length_s, began_s = max(by_key)
@@ -118,13 +123,14 @@ def gaps(
 
 
 def _longest_gap(
-    fault: FaultSpan, faults: Sequence[FaultSpan], sent: Sequence[float], successes: Sequence[float]
+    fault: FaultSpan, faults: Sequence[FaultSpan], sent: Sequence[float], edges: Sequence[float]
 ) -> tuple[float, float]:
     """Return the length and the start of the longest gap of one key that is charged to `fault`."""
-    for length_s, began_s in sorted(_intervals(successes, fault.began_s, fault.ended_s + AFTERMATH_S), reverse=True):
+    from_s, to_s = max(fault.began_s, edges[0]), min(fault.ended_s + AFTERMATH_S, edges[-1])
+    for length_s, began_s in sorted(_intervals(edges, from_s, to_s), reverse=True):
         # After a success, nothing is known to be wrong until the next probe is sent.
         following = bisect_left(sent, began_s)
-        onset_s = sent[following] if successes and successes[0] <= began_s and following < len(sent) else began_s
+        onset_s = sent[following] if following < len(sent) else began_s
         if is_charged(fault, faults, onset_s, began_s + length_s):
             return length_s, round(began_s, 3)
     return 0.0, fault.began_s

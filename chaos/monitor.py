@@ -73,7 +73,9 @@ class Monitor(LeaderLog):
             self._routers = RouterWatch(ClusterFolder(self._target.fault_token_path().parent), zero_s, self._ending)
 
     def stop(self) -> None:
-        """Stop the polling thread and poll one last time."""
+        """Stop the polling thread and poll one last time. Later calls do nothing, because the load has ended."""
+        if self._ending.is_set():
+            return
         self._ending.set()
         if self._thread.is_alive():
             self._thread.join(END_TIMEOUT_S)

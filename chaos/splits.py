@@ -60,8 +60,8 @@ class HotThrottling(NamedTuple):
 
 
 def hot_throttling(splits: Iterable[Split], operations: Sequence[Operation]) -> HotThrottling | None:
-    """Count the hot writes around the split. Return None if there were none, or if their partition did not split."""
-    hot = [one for one in operations if one.kind == HOT]
+    """Count the hot writes sent around the split. Return None if there were none, or their partition did not split."""
+    hot = [one for one in operations if one.kind == HOT and one.was_sent]
     at_s = min((split.at_s for split in splits if hot and split.parent == hot[0].partition), default=None)
     if at_s is None:
         return None

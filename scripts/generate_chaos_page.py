@@ -64,10 +64,10 @@ def readme_rows(page: str) -> dict[str, str]:
 
 def picture(result: RunResult) -> str:
     """Return an SVG chart of responses per second. It has its own background, to suit both light and dark pages."""
-    ends = max(sample.at_s + sample.width_s for sample in result.samples)
+    ends = result.seconds
     counts: dict[str, list[float]] = {kind: [0.0] * (int(ends / _STEP_S) + 1) for kind in (*TITLES, "errors")}
     for sample in result.samples:
-        if sample.at_s >= 0:
+        if 0 <= sample.at_s < ends:
             place = int(sample.at_s / _STEP_S)
             counts[sample.kind][place] += sample.ok / _STEP_S
             counts["errors"][place] += (sample.failed + sample.unknown + sample.not_sent) / _STEP_S

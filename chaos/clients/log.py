@@ -39,6 +39,8 @@ class Operation:
     was_sent: bool = True
     key: str = ""
     is_throttled: bool = False
+    # A transaction that a conflict cancelled. Its outcome is OK, but it counts as neither a success nor a failure.
+    is_cancelled: bool = False
 
 
 @dataclass(slots=True)

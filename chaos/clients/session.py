@@ -22,6 +22,7 @@ from testbed.harness.connection import Lost, Pool, Reply, Routers, Unsent, short
 from testbed.harness.http import request_bytes
 from testbed.histories import stream_writer
 from testbed.histories.records import Outcome
+from testbed.load.throttling import throttling_reason
 
 TABLE = "chaos"
 TRACE_HEADER = "x-trizone-trace: 1\r\n"
@@ -90,6 +91,8 @@ class Session:
         self.partitions = partitions
         self.stopping = asyncio.Event()
         self.zero_s = time.monotonic()
+        # False during the setup and the final checks, whose requests must not appear in the figures.
+        self.is_measuring = False
         self._routers = Routers(pools)
         self._partition_of: dict[str, int] = {}
         # A blocking lookup of a key's partition. It is set during setup if the table's hash is secret.
@@ -97,8 +100,8 @@ class Session:
         self._chosen: dict[str, int] = {}
 
     def begin(self, zero_s: float) -> None:
-        """Make the monotonic time `zero_s` the origin of the run's clock."""
-        self.zero_s = zero_s
+        """Make the monotonic time `zero_s` the origin of the run's clock, and start measuring."""
+        self.zero_s, self.is_measuring = zero_s, True
 
     def now_s(self) -> float:
         """Return the seconds since the load began."""
@@ -112,7 +115,7 @@ class Session:
         except TimeoutError:
             return
 
-    def keys(self) -> list[str]:
+    def used_keys(self) -> list[str]:
         """Return every key that has been used so far."""
         return sorted(self._partition_of)
 
@@ -165,17 +168,18 @@ class Session:
         except Unsent as error:
             label, was_sent = f"not sent: {short_reason(error)}", False
         except Lost as error:
-            outcome = CallOutcome.UNKNOWN
-            label = f"no answer: {short_reason(error)}"
+            outcome, label = _without_result(kind), f"no answer: {short_reason(error)}"
         ended_s = self.now_s()
-        if label:
-            self.log.errors[f"{kind} {label}"] += 1
-            if label.startswith("unexpected") and len(self.log.unexpected) < UNEXPECTED_MAX:
-                self.log.unexpected.append(f"{began_s:.3f} s {operation} {key}: {label} {document}")
-        partition, is_throttled = self.partition(key), _code_of(document) in THROTTLING_CODES
-        self.log.add(
-            Operation(kind, partition, began_s, ended_s, outcome, pool.name, is_probe, was_sent, key, is_throttled)
-        )
+        if label.startswith("unexpected") and len(self.log.unexpected) < UNEXPECTED_MAX:
+            self.log.unexpected.append(f"{began_s:.3f} s {operation} {key}: {label} {document}")
+        partition = self.partition(key)
+        if self.is_measuring:
+            if label:
+                self.log.errors[f"{kind} {label}"] += 1
+            is_throttled = bool(throttling_reason(_code_of(document), document))
+            is_cancelled = outcome is CallOutcome.OK and bool(label)
+            details = is_probe, was_sent, key, is_throttled, is_cancelled
+            self.log.add(Operation(kind, partition, began_s, ended_s, outcome, pool.name, *details))
         return CallResult(outcome, document, condition_failed, began_s, ended_s, pool.az, served_by)
 
     async def send(self, operation: str, request: Mapping[str, Any], *, client: int) -> stream_writer.Reply:
@@ -227,9 +231,13 @@ def classify_reply(
     if (reply.status, code) in REFUSED or (reply.status == 400 and code in injected):
         return CallOutcome.FAILED, label, document, False
     if (reply.status, code) == (500, "InternalServerError"):
-        # A failed read has no effect, so its outcome is never unknown.
-        return CallOutcome.UNKNOWN if kind in WRITES else CallOutcome.FAILED, label, document, False
+        return _without_result(kind), label, document, False
     return CallOutcome.UNKNOWN, f"unexpected {label}", document, False
+
+
+def _without_result(kind: str) -> CallOutcome:
+    """Return the outcome of a request that may have been executed. A read has no effect, so it is never unknown."""
+    return CallOutcome.UNKNOWN if kind in WRITES else CallOutcome.FAILED
 
 
 def _code_of(document: Mapping[str, Any]) -> str:
@@ -237,9 +245,11 @@ def _code_of(document: Mapping[str, Any]) -> str:
 
 
 def _classify_cancellation(document: dict[str, Any]) -> tuple[CallOutcome, str, dict[str, Any], bool]:
-    """Treat a cancelled transaction like a failed condition, unless its reasons are unexpected."""
+    """Treat a cancelled transaction like a failed condition, unless it was throttled or its reasons are unexpected."""
     reasons = sorted({str(reason["Code"]) for reason in document.get("CancellationReasons", ())} - {"None"})
     label = f"cancelled: {', '.join(reasons)}"
     if not reasons or not CANCELLATIONS.issuperset(reasons):
         return CallOutcome.UNKNOWN, f"unexpected {label}", document, False
-    return CallOutcome.OK, label, document, True
+    if throttling_reason(CANCELLED, document):
+        return CallOutcome.FAILED, label, document, False
+    return CallOutcome.OK, "" if reasons == ["ConditionalCheckFailed"] else label, document, True

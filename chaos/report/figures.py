@@ -42,7 +42,9 @@ def timeline(result: RunResult) -> Figure:
     traces = _errors(result.samples)
     for kind, color in kind_colors(result.samples).items():
         own = [sample for sample in result.samples if sample.kind == kind]
-        traces += rate_and_latency(title_of(kind), color, _points(own, result.seconds))
+        # A load test has a sample for each of its seconds, and stops before the run does.
+        until_s = own[-1].at_s + own[-1].width_s if kind == "load" else result.seconds
+        traces += rate_and_latency(title_of(kind), color, _points(own, until_s))
     lanes = []
     if moved := {move.partition for move in result.moves}:
         lanes.append(Lanes("replica moves, in the colour of the destination", moved, [_moves(result)]))
@@ -51,15 +53,22 @@ def timeline(result: RunResult) -> Figure:
     return figure
 
 
-def _points(samples: Sequence[Sample], until_s: float) -> list[tuple[float, ...]]:
-    """Return a point for every interval, with zeros for those that have no sample because no request ended."""
+def _points(samples: Sequence[Sample], until_s: float) -> list[tuple[float | None, ...]]:
+    """Return a point for every interval, with zeros for those that have no sample because no request ended.
+
+    An interval that the load did not fill has no rate, which would look like the start of an outage.
+    """
     first_s, width_s = min(sample.at_s for sample in samples), samples[0].width_s
     known = {
         round((sample.at_s - first_s) / width_s): (sample.ok / width_s, sample.p50_ms, sample.p99_ms, sample.max_ms)
         for sample in samples
     }
-    steps = range(max(max(known) + 1, int((until_s - first_s) / width_s)))
-    return [(round(first_s + (step + 0.5) * width_s, 3), *known.get(step, (0, 0, 0, 0))) for step in steps]
+    filled = int(round((until_s - first_s) / width_s, 2))
+    points: list[tuple[float | None, ...]] = []
+    for step in range(max(max(known) + 1, filled)):
+        rate, *latencies = known.get(step, (0, 0, 0, 0))
+        points.append((round(first_s + (step + 0.5) * width_s, 3), rate if step < filled else None, *latencies))
+    return points
 
 
 def time_span(result: RunResult) -> tuple[float, float]:

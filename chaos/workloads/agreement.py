@@ -1,74 +1,57 @@
-"""The final check that all replicas hold the same items.
+"""The final check that all replicas hold the same data.
 
-It runs when no fault is active, no client writes and no replica lags. A router serves eventually consistent reads from
-its nearest replica. Reading through every router therefore reaches each node that shares an AZ with a router. If one of
-those nodes served no read, the check is undecided.
+It runs when no fault is active and the scenario's clients have stopped. The nodes are queried directly, so the check
+does not depend on where the routers are. If any replica could not be compared, the check is undecided.
 """
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Collection, Mapping
+from collections.abc import Sequence
 from dataclasses import replace
 
-from chaos.clients.log import CallOutcome
-from chaos.clients.session import CallResult, Session
+from chaos.clients.session import Session
 from chaos.result import Verdict
-from chaos.workloads.base import FINAL_READ_ATTEMPTS, FINAL_READ_PAUSE_S, WorkloadError, final_item, read, verdict
-from runtime.latency import HOLD_S
+from chaos.targets.base import Target
+from chaos.workloads.base import final_item, verdict
+from local.clients.replica_comparison import CALL_TIMEOUT_S, PartitionComparison, compare_partition
+from local.clients.status_probe import NodeProbe
 from runtime.plurals import counted
 
+NAME = "replicas agree"
 
-async def replicas_agree(session: Session, nodes: Mapping[str, str]) -> Verdict:
-    """Compare a strong read of each used key with an eventual read through every router. `nodes` maps names to AZs."""
-    wrong: list[str] = []
-    seen: set[str] = set()
-    keys = session.keys()
-    if keys:
-        await _until_reads_are_local(session, next(iter(keys)), nodes)
-    for key in keys:
+
+def compare_partitions(target: Target) -> list[PartitionComparison]:
+    """Compare the rows of every partition's replicas, including those of the catalog. This call blocks."""
+    down = {node.id: node.reason for node in target.status(CALL_TIMEOUT_S).nodes if not node.up}
+    roster = target.roster
+    with NodeProbe(roster.nodes, target.cluster_id, roster.access.certificates, CALL_TIMEOUT_S) as probe:
+        return [compare_partition(probe, placed.id, placed.replicas, down) for placed in roster.layout.partitions]
+
+
+async def stale_reads(session: Session) -> list[str]:
+    """Describe each eventual read of a used key that differs from a strong read. Call this once replicas caught up."""
+    stale = []
+    for key in session.used_keys():
         expected = await final_item(session, key)
         for number, pool in enumerate(session.pools):
-            result = await _nearest(session, key, number)
-            seen.add(result.served_by)
-            if result.item != expected:
-                where = f"{result.served_by or '?'} (through {pool.name})"
-                wrong.append(f"{key}: {where} has {result.item}, but a strong read returned {expected}")
-    return agreement(wrong, len(keys), seen, nodes, {pool.az for pool in session.pools})
+            if (item := await final_item(session, key, client=number, strong=False)) != expected:
+                stale.append(f"{key}: an eventual read through {pool.name} returned {item} instead of {expected}")
+    return stale
 
 
-def agreement(
-    wrong: list[str], items: int, seen: Collection[str], nodes: Mapping[str, str], zones: set[str]
-) -> Verdict:
-    """Build the verdict. `seen` names the nodes that served reads, `nodes` maps to AZs, and `zones` have routers."""
-    compared = sorted(name for name in seen if name)
-    detail = f"{counted(items, 'item')} compared on {', '.join(compared) or 'no node'}"
-    unreached = sorted(name for name, az in nodes.items() if name not in seen and az not in zones)
-    if unreached:
-        detail += f"; skipped {', '.join(unreached)} (no router in the same AZ)"
-    found = verdict("replicas agree", wrong, detail)
-    missing = sorted(name for name, az in nodes.items() if name not in seen and az in zones)
-    if wrong or (items and len(compared) > 1 and not missing):
-        return found
-    reason = f"nothing was read from {', '.join(missing)}" if missing else "there was nothing to compare"
-    return replace(found, held=False, decided=False, violations=(reason,))
-
-
-async def _until_reads_are_local(session: Session, key: str, nodes: Mapping[str, str]) -> None:
-    """Wait a limited time until each router reads from its own AZ. It avoids a node that was slow a moment ago."""
-    end_s = session.now_s() + 2 * HOLD_S
-    for number, pool in enumerate(session.pools):
-        near = {name for name, az in nodes.items() if az == pool.az}
-        while near and session.now_s() < end_s:
-            if (await _nearest(session, key, number)).served_by in near:
-                break
-            await asyncio.sleep(FINAL_READ_PAUSE_S)
-
-
-async def _nearest(session: Session, key: str, number: int) -> CallResult:
-    for _ in range(FINAL_READ_ATTEMPTS):
-        result = await read(session, key, client=number, strong=False)
-        if result.outcome is CallOutcome.OK:
-            return result
-        await asyncio.sleep(FINAL_READ_PAUSE_S)
-    raise WorkloadError(f"cannot read {key} through {session.pools[number].name}")
+def agreement(partitions: Sequence[PartitionComparison], stale: Sequence[str]) -> Verdict:
+    """Build the verdict from the results of `compare_partitions` and `stale_reads`."""
+    wrong, skipped, nodes, rows = [], [], set[str](), 0
+    for result in partitions:
+        nodes.update(result.remaining)
+        rows += max((found.rows for found in result.replicas.values()), default=0)
+        for node, found in result.replicas.items():
+            replica = f"partition {result.partition} on {node}"
+            skipped += [f"{replica} was not compared: {reason}" for reason in found.unknown]
+            wrong += [f"{replica} differs from {row.reference} in the row {row.key!r}" for row in found.differences]
+    size = f"{counted(rows, 'row')} in {counted(len(partitions), 'partition')}"
+    detail = f"{size} compared on {', '.join(sorted(nodes)) or 'no node'}"
+    # A replica that was not compared may not have caught up, in which case its reads are allowed to be stale.
+    if wrong or (rows and not skipped):
+        return verdict(NAME, [*wrong, *stale], detail)
+    return replace(verdict(NAME, skipped or ["there was nothing to compare"], detail), decided=False)

@@ -81,10 +81,10 @@ async def put_with_retries(session: Session, key: str, attributes: Mapping[str, 
     raise WorkloadError(f"cannot write {key} during setup")
 
 
-async def final_item(session: Session, key: str) -> Mapping[str, Any] | None:
-    """Read an item with strong consistency after the load. Raises WorkloadError if every attempt fails."""
+async def final_item(session: Session, key: str, *, client: int = 0, strong: bool = True) -> Mapping[str, Any] | None:
+    """Read an item after the load. Raises WorkloadError if every attempt fails."""
     for attempt in range(FINAL_READ_ATTEMPTS):
-        result = await read(session, key, client=attempt)
+        result = await read(session, key, client=client + attempt, strong=strong)
         if result.outcome is CallOutcome.OK:
             return result.item
         await asyncio.sleep(FINAL_READ_PAUSE_S)

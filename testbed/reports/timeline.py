@@ -101,7 +101,7 @@ class Timeline:
         return {"data": traces, "layout": layout}
 
 
-def rate_and_latency(kind: str, color: str, points: Sequence[tuple[float, ...]]) -> list[Trace]:
+def rate_and_latency(kind: str, color: str, points: Sequence[tuple[float | None, ...]]) -> list[Trace]:
     """Draw the (time, rate, p50, p99, max) of every interval. A line would bridge any interval that is left out."""
     x, rates = [point[0] for point in points], [point[1] for point in points]
     # Leave a gap in the line where nothing succeeded, instead of plotting a latency of zero.

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import replace
+import json
+from collections import Counter
+from dataclasses import MISSING, fields, replace
 from random import Random
 
 import pytest
@@ -13,9 +15,10 @@ from chaos.clients.log import CallOutcome, ClientLog, Operation
 from chaos.clients.session import Session
 from chaos.expect import Measurements
 from chaos.locks import Lock, _longest_lock
-from chaos.result import FaultSpan, Gap, LeaderChange, Locks
+from chaos.report import figures
+from chaos.result import Cluster, FaultSpan, Gap, LeaderChange, Locks, RunResult
 from chaos.scenario import Expectations
-from testbed.harness.connection import Pool, Unsent
+from testbed.harness.connection import Lost, Pool, Reply, Unsent
 from topology.status.raft_events import EventLine
 
 pytestmark = pytest.mark.unit
@@ -59,11 +62,23 @@ def test_outages_are_measured_per_partition_between_successful_probes() -> None:
     assert {(gap.partition, gap.ms, gap.led_by_victim) for gap in found} == {(1, 900.0, True), (2, 100.0, False)}
 
 
-def test_partition_that_never_responds_is_reported_as_down_for_the_whole_fault() -> None:
-    operations = [probe(number / 10) for number in range(100)]
-    operations += [probe(number / 10, CallOutcome.FAILED, partition=2) for number in range(100)]
+@pytest.mark.parametrize(
+    ("fails_from_s", "probed_s", "gap_ms"),
+    [
+        pytest.param(0, 10, 10_010, id="never responds"),
+        pytest.param(3, 60, 57_100, id="never recovers"),
+        pytest.param(3, 7, 4100, id="the run is aborted"),
+    ],
+)
+def test_outage_without_a_later_success_lasts_until_the_last_probe(
+    fails_from_s: int, probed_s: int, gap_ms: int
+) -> None:
+    ticks = range(10 * probed_s + 1)
+    operations = [probe(tick / 10) for tick in ticks]
+    outcomes = (CallOutcome.OK, CallOutcome.FAILED)
+    operations += [probe(tick / 10, outcomes[tick >= 10 * fails_from_s], partition=2) for tick in ticks]
     gaps = metrics.gaps(operations, [span(3.0, 5.0)], {})
-    assert {(gap.partition, gap.ms) for gap in gaps} == {(1, 100.0), (2, (2.0 + metrics.AFTERMATH_S) * 1000)}
+    assert {(gap.partition, gap.ms) for gap in gaps} == {(1, 100.0), (2, gap_ms)}
     assert not evaluated({"write_gap_ms": {"max": 4000}}, gaps=gaps)["write_gap_ms"]
 
 
@@ -73,6 +88,7 @@ def test_unsent_requests_are_counted_separately_from_failed_requests() -> None:
             raise Unsent("Connection refused")
 
     session = Session([Unreachable("r1", "az-a", "127.0.0.1", 0)], ClientLog(), partitions=1)
+    session.begin(0.0)
     session.skipped("write", "key", 0.0)
     asyncio.run(session.call("PutItem", "key", {}, kind="write", client=0))
     operations = [*session.log.operations, probe(0.1, CallOutcome.FAILED)]
@@ -80,6 +96,61 @@ def test_unsent_requests_are_counted_separately_from_failed_requests() -> None:
     assert (total.failed, total.not_sent) == (1, 2)
     assert sum(sample.not_sent for sample in metrics.samples(operations)) == 2
     assert not evaluated({"failed_requests": 2}, totals=[total])["failed_requests"], "the limit still includes them"
+
+
+def cancellation(reason: str) -> Reply:
+    body = {"__type": "#TransactionCanceledException", "CancellationReasons": [{"Code": reason}]}
+    return Reply(400, json.dumps(body).encode(), "")
+
+
+@pytest.mark.parametrize(
+    ("kind", "reply", "counts"),
+    [
+        pytest.param("write", Reply(200, b"{}", ""), {"ok": 1}, id="success"),
+        pytest.param("write", None, {"unknown": 1, "errors": 1}, id="lost write"),
+        pytest.param("read", None, {"failed": 1, "errors": 1}, id="lost read"),
+        pytest.param("transfer", cancellation("ConditionalCheckFailed"), {"ok": 1}, id="failed condition"),
+        pytest.param("transfer", cancellation("TransactionConflict"), {"errors": 1}, id="conflict"),
+        pytest.param(
+            "transfer", cancellation("ThrottlingError"), {"failed": 1, "throttled": 1, "errors": 1}, id="throttled"
+        ),
+    ],
+)
+def test_request_is_counted_by_its_outcome_and_only_during_the_load(
+    kind: str, reply: Reply | None, counts: dict[str, int]
+) -> None:
+    class Scripted(Pool):
+        async def call(self, *_arguments):
+            if reply is None:
+                raise Lost("the connection closed")
+            return reply
+
+    session = Session([Scripted("r1", "az-a", "127.0.0.1", 0)], ClientLog(), partitions=1)
+    for session.is_measuring in (False, True, False):
+        asyncio.run(session.call("Any", "key", {}, kind=kind, client=0))
+    (sample,) = metrics.samples(session.log.operations)
+    found = {name: getattr(sample, name) for name in ("ok", "failed", "unknown", "not_sent", "throttled")}
+    assert Counter(found, errors=session.log.errors.total()) == Counter(counts)
+
+
+def test_totals_and_samples_have_the_exact_counts_and_percentiles() -> None:
+    # One write of each latency from 1 to 200 ms ends in the first interval. A timeout has no latency.
+    writes = [replace(probe(0.2), began_s=0.2 - ms / 1000) for ms in range(1, 201)]
+    writes += [replace(probe(6.3, CallOutcome.UNKNOWN), began_s=0.3)]
+    (total,) = metrics.totals(writes)
+    assert (total.ok, total.unknown, total.p50_ms, total.p99_ms, total.max_ms) == (200, 1, 100, 198, 200)
+    samples = [(sample.at_s, sample.ok, sample.unknown, sample.p99_ms) for sample in metrics.samples(writes)]
+    assert samples == [(0, 200, 0, 198), (6.25, 0, 1, 0)]
+
+
+def test_chart_shows_no_rate_for_a_period_that_the_load_did_not_fill() -> None:
+    writes = metrics.samples(probe(tick / 100 + 0.005) for tick in range(110))
+    load = replace(writes[0], kind="load", width_s=0.5)
+    cluster = Cluster(against="local", nodes={}, routers={}, partitions=1, machine="", version="")
+    required = {field.name: () for field in fields(RunResult) if field.default is field.default_factory is MISSING}
+    result = RunResult(**required | {"cluster": cluster, "seconds": 1.1, "samples": (*writes, load)})
+    rates = {trace["name"]: trace["y"] for trace in figures.timeline(result)["data"]}
+    assert (rates["write"], rates["load"]) == ([100, 100, 100, 100, None], [50])
 
 
 def test_scenario_assertions_are_grouped_by_category() -> None:
@@ -105,7 +176,10 @@ def evaluated(expectations: dict[str, object], **measurements: object) -> dict[s
 
 def test_expectation_fails_when_nothing_was_measured() -> None:
     assert not evaluated({"write_gap_ms": {"max": 1000}})["write_gap_ms"]
-    assert not evaluated({"elections": 0})["elections"]
+    wanted = {"elections": 0, "failed_requests": 0, "effects": {"slow": {"write_p99_ms": 1}}}
+    lines = expect.evaluate(Expectations.model_validate(wanted), Measurements(faults=[span(1, 2, "slow")]))
+    unmeasured = {line.name for line in lines if line.measured == "not measured" and not line.held}
+    assert unmeasured == {"elections", "failed_requests", "write_p99_ms"}
 
 
 def test_write_outage_check_fails_when_an_outage_exceeds_the_limit() -> None:
@@ -196,7 +270,8 @@ def test_reported_outages_include_the_longest_one_during_a_fault() -> None:
         faults = [span(start := random.uniform(0, 20), start + random.uniform(0, 4)) for _ in range(3)]
         successes = sorted(random.uniform(0, 30) for _ in range(random.randrange(12)))
         probes = [*map(probe, successes), *(probe(second, CallOutcome.FAILED) for second in range(30))]
-        near = [metrics.longest_s(successes, fault.began_s, fault.ended_s + metrics.AFTERMATH_S) for fault in faults]
+        edges = [-0.01, *successes, max([29, *successes])]
+        near = [metrics.longest_s(edges, fault.began_s, fault.ended_s + metrics.AFTERMATH_S) for fault in faults]
         assert max(gap.ms for gap in metrics.gaps(probes, faults, {})) == round(max(near) * 1000, 1), seed
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from chaos import expect, metrics, scenario
@@ -59,6 +61,7 @@ def test_split_that_happened_before_the_chaos_run_is_not_reported():
 
 def test_throttling_is_measured_before_and_after_a_hot_partition_split():
     writes = [hot_write(at_s, is_throttled=at_s < 11) for at_s in (2.0, 9.0, 9.5, 10.5, 12.0, 20.0)]
+    writes.append(replace(hot_write(15.0, is_throttled=False), was_sent=False))
     other = Split(parent=2, child=6, reason="command", at_s=1.0)
     assert hot_throttling([other], writes) is None
     expected = HotThrottling(before=3, throttled_before=3, after=2, throttled_after=0)

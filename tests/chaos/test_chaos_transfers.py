@@ -48,9 +48,9 @@ def reply(code: str, **members: Any) -> Reply:
     ("reasons", "outcome", "label"),
     [
         (["None", "TransactionConflict"], CallOutcome.OK, "cancelled: TransactionConflict"),
-        (["ConditionalCheckFailed", "None"], CallOutcome.OK, "cancelled: ConditionalCheckFailed"),
-        (["ProvisionedThroughputExceeded"], CallOutcome.OK, "cancelled: ProvisionedThroughputExceeded"),
-        (["None", "ThrottlingError"], CallOutcome.OK, "cancelled: ThrottlingError"),
+        (["ConditionalCheckFailed", "None"], CallOutcome.OK, ""),
+        (["ProvisionedThroughputExceeded"], CallOutcome.FAILED, "cancelled: ProvisionedThroughputExceeded"),
+        (["None", "ThrottlingError"], CallOutcome.FAILED, "cancelled: ThrottlingError"),
         (["ValidationError"], CallOutcome.UNKNOWN, "unexpected cancelled: ValidationError"),
         ([], CallOutcome.UNKNOWN, "unexpected cancelled: "),
     ],
@@ -96,6 +96,22 @@ def test_transaction_lock_statistics_are_deduplicated_and_grouped_by_fault() -> 
     found = watch.result([fault])
     assert (found.seen, found.max_ms, found.recovered, found.open_at_end) == (3, 800.0, 6, 1)
     assert (found.after_faults[0].seen, found.after_faults[0].max_ms) == (2, 800.0)
+
+
+def test_lock_statistics_keep_long_locks_through_a_failover_and_exclude_earlier_ones() -> None:
+    watch = LockWatch(EmptyTarget())  # type: ignore[arg-type]
+    earlier = ended(1, locked_ms=9000, ended_at_ms=0)
+    watch.note([node_report("n1", ended=[earlier], recovered=5)], wall_ms=1000)
+    watch.discard_earlier()
+    held = pb.OpenTransaction(id=b"\x03", partition=1, locked_ms=700)
+    # n1 proposes the end of transaction 2, and is killed before that commits.
+    last = node_report("n1", ended=[earlier, ended(2, 5, 1000)], open=[held], recovered=5, led_partitions=[1])
+    watch.note([last], wall_ms=1000)
+    watch.note([], wall_ms=1100)
+    assert watch.result([]).open_at_end == 1, "no leader has reported its release"
+    watch.note([node_report("n2", ended=[ended(2, 900, 1900)], recovered=1, led_partitions=[1])], wall_ms=1900)
+    found = watch.result([])
+    assert (found.seen, found.p50_ms, found.max_ms, found.recovered, found.open_at_end) == (2, 700, 900, 1, 0)
 
 
 LOCKS = Locks(seen=9, p50_ms=5.0, p99_ms=900.0, max_ms=950.0, recovered=2, open_at_end=0, after_faults=())

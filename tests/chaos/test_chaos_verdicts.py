@@ -11,6 +11,7 @@ from chaos.clients.log import CallOutcome
 from chaos.clients.session import classify_reply
 from chaos.workloads.agreement import agreement
 from chaos.workloads.bank import ACCOUNTS, OPENING_BALANCE, TOTAL, observed
+from local.clients.replica_comparison import Comparison, Difference, PartitionComparison
 from testbed.harness.connection import Reply
 from testbed.histories.records import Action, Call, list_text
 
@@ -108,26 +109,28 @@ def bank_held(text: str | None) -> bool:
     return all(verdict.held for verdict in verdicts.of_history([read(text, 1, 2)], {"k": TOTAL}))
 
 
-NODES = {"n1": "az-a", "n2": "az-b", "n3": "az-c"}
+SAME, DOWN = Comparison(5, rows=7), Comparison(0, unknown=["no connection"])
+DIFFERENT = Comparison(5, rows=7, differences=[Difference(b"k", "n1", 1, 2)])
 
 
 @pytest.mark.parametrize(
-    ("wrong", "items", "seen", "zones", "holds", "decided"),
+    ("replicas", "stale", "holds", "decided", "violation"),
     [
-        ([], 7, {"n1", "n2", "n3"}, {"az-a", "az-b", "az-c"}, True, True),
-        (["k: n2 has another value"], 7, {"n1", "n2"}, {"az-a", "az-b", "az-c"}, False, True),
-        ([], 7, {"n1", "n2"}, {"az-a", "az-b", "az-c"}, False, False),  # n3 was never read
-        ([], 7, {"n1", "n2"}, {"az-a", "az-b"}, True, True),  # no router is in n3's AZ
-        ([], 0, set(), {"az-a", "az-b", "az-c"}, False, False),
-        ([], 7, {""}, set(), False, False),  # no response named its node
+        pytest.param((SAME, SAME, SAME), [], True, True, "", id="equal"),
+        pytest.param((SAME, SAME, SAME), ["k is stale"], False, True, "k is stale", id="stale read"),
+        pytest.param((SAME, SAME, DIFFERENT), [], False, True, "n3 differs from n1", id="different"),
+        pytest.param((SAME, DIFFERENT, DOWN), [], False, True, "n2 differs from n1", id="different and skipped"),
+        pytest.param((SAME, SAME, DOWN), [], False, False, "n3 was not compared: no connection", id="skipped"),
+        pytest.param((), [], False, False, "nothing to compare", id="no replicas"),
     ],
 )
-def test_replica_consistency_check_must_cover_every_reachable_node(
-    wrong: list[str], items: int, seen: set[str], zones: set[str], holds: bool, decided: bool
+def test_replicas_agree_only_if_every_replica_was_compared(
+    replicas: tuple[Comparison, ...], stale: list[str], holds: bool, decided: bool, violation: str
 ) -> None:
-    found = agreement(wrong, items, seen, NODES, zones)
+    found = agreement([PartitionComparison(1, dict(zip(("n1", "n2", "n3"), replicas, strict=False)))], stale)
     assert (found.held, found.decided) == (holds, decided)
-    assert ("n3" in found.detail) is ("n3" in seen or "az-c" not in zones)
+    assert violation in "".join(found.violations)
+    assert (found.detail == "7 rows in 1 partition compared on n1, n2, n3") is (bool(replicas) and DOWN not in replicas)
 
 
 def bank(balances: list[int]) -> dict[str, dict[str, str]]:
