@@ -12,7 +12,7 @@ TESTS := $(VENV)/.installed-tests
 BUILD := $(VENV)/.installed-build
 INSTALL = $(BIN)/python -P scripts/setup_packages.py --use-pep517 --constraint requirements.lock
 
-.PHONY: setup help up status down compile clean test test-unit test-slow npm-packages test-programs test-compiled \
+.PHONY: setup help up status down raft compile clean test test-unit test-slow npm-packages test-programs test-compiled \
 	test-python check format sim soak matrix pairs model mutants up-compose engine test-compose test-kubernetes stubs \
 	api-support settings cli-reference fault-reference kustomize wheel release wheels-check chaos-page bench \
 	bench-backups bench-checkers bench-dax bench-functions bench-goals bench-membership bench-page bench-paired \
@@ -38,7 +38,8 @@ $(STAMP): pyproject.toml requirements.lock $(wildcard client/pyproject.toml)
 	done; \
 	echo "Trizone needs Python 3.11 to 3.14 (tried: $(PYTHONS)) with the venv module. Select one with: make PYTHON=... $(MAKECMDGOALS)" >&2; \
 	exit 1
-	@$(INSTALL) --editable '.[aws]' --editable ./client
+	@# `make raft` needs sortedcontainers for its store in memory.
+	@$(INSTALL) --editable '.[aws]' --editable ./client sortedcontainers
 	@touch $@
 
 $(TESTS): $(STAMP)
@@ -60,6 +61,11 @@ status: $(STAMP) ## Show the cluster's status
 
 down: $(STAMP) ## Stop the cluster
 	@$(BIN)/trizone down $(ARGS)
+
+# SCENARIO is passed through the environment, so that the shell does not interpret the characters of a path.
+raft: export RAFT_SCENARIO := $(value SCENARIO)
+raft: $(STAMP) ## Print the trace of a Raft text scenario: SCENARIO=NAME or SCENARIO=PATH
+	@exec $(BIN)/python -m simulation.raft "$$RAFT_SCENARIO"
 
 # Rerun this after every source change, or the modules run interpreted (docs/decisions/0031).
 compile: $(BUILD) ## Compile the hot modules to C extensions
