@@ -66,9 +66,9 @@ class Executor:
         # not make two consecutive outages overlap.
         self._late_s = 0.0
 
-    def run(self, seconds: float) -> None:
-        """Run until every fault has been injected and has finished, and at least `seconds` have passed."""
-        while self._pending or self._running or self._arena.now_s() < seconds:
+    def run(self) -> None:
+        """Run until every fault has been injected and has finished."""
+        while self._pending or self._running:
             self._on_idle()
             now_s = self._arena.now_s()
             if self._pending and self._pending[0].at_s + self._late_s <= now_s and self._is_ready(self._pending[0]):
@@ -78,7 +78,8 @@ class Executor:
                 self._pending.insert(0, planned)
             for running in list(self._running):
                 self._advance(running)
-            time.sleep(self._pause_s())
+            if self._pending or self._running:
+                time.sleep(self._pause_s())
 
     def _is_ready(self, planned: PlannedFault) -> bool:
         """Whether a due fault may start. A `when_settled` fault waits for at most SETTLE_TIMEOUT_S."""

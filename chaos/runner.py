@@ -28,7 +28,7 @@ from chaos.load import WorkloadRunner
 from chaos.locks import LockWatch
 from chaos.monitor import Monitor
 from chaos.region_lag import still_behind
-from chaos.result import FORMAT, Cluster, Event, FaultSpan, RunResult, Verdict
+from chaos.result import FORMAT, Cluster, Event, Expectation, FaultSpan, RunResult, Verdict
 from chaos.saved import ResultNotSaved, RunFolder
 from chaos.scenario import SECONDS_MAX, Scenario
 from chaos.schedule import plan
@@ -53,6 +53,7 @@ WARM_UP_S = 1.0
 # How long the load continues after the replicas have caught up, to reveal delayed failures.
 COOL_DOWN_S = 2.0
 POLL_INTERVAL_S = 0.1
+RECOVERY_POLL_INTERVAL_S = 0.05
 # Leadership counts as stable after this long without a change. Nodes start a leadership transfer sooner than this.
 SETTLED_S = 2.5
 SETTLED_TIMEOUT_S = 20.0
@@ -109,6 +110,7 @@ class Run:
         self._exits: list[tuple[str, int | None]] = []
         self._verdicts: list[Verdict] = []
         self._converged_s: float | None = None
+        self._has_timed_recovery = False
         self._loaded_s = 0.0
         self._broke = ""
         self._cluster: Cluster | None = None
@@ -171,19 +173,20 @@ class Run:
         self.live.phase = "running the workload and injecting faults"
         self._begin()
         try:
-            self._executor.run(self._scenario.seconds)
+            self._executor.run()
         except _ApplicationExited:
             self._arena.emit("note", "the application has exited")
             self._check_schedule_completed()
         self._executor.heal_all()
-        self.live.phase = "faults healed; waiting for all replicas to catch up"
-        self._await_converged()
+        healed_s = max((span.ended_s for span in self._executor.spans()), default=0.0)
+        if self._executor.spans():
+            self._await_converged(healed_s)
+        self._await(lambda: self._arena.now_s() >= self._scenario.seconds or self._has_exited(), "the scenario to end")
         if self._traffic is not None:
             if not isinstance(self._traffic, Application):
                 self._traffic.stop()
             self._await(self._traffic.has_ended, f"the {self._traffic.kind} to end")
             self._verdicts.insert(0, self._traffic.verdict())
-        healed_s = max((span.ended_s for span in self._executor.spans()), default=0.0)
         self._pause(max(COOL_DOWN_S, healed_s + metrics.AFTERMATH_S - self._arena.now_s()))
         self._loaded_s = self._arena.now_s()
         self._machine_load()
@@ -220,8 +223,11 @@ class Run:
 
     def _between_steps(self) -> None:
         self._collect_exits()
-        if isinstance(self._traffic, Application) and self._traffic.has_exited():
+        if self._has_exited():
             raise _ApplicationExited
+
+    def _has_exited(self) -> bool:
+        return isinstance(self._traffic, Application) and self._traffic.has_exited()
 
     def _check_schedule_completed(self) -> None:
         done, planned = len(self._executor.done), sum(fault.times for fault in self._scenario.faults)
@@ -254,22 +260,21 @@ class Run:
         """Return the machine's load during the run. The first call stops the measurement."""
         return self._machine.stop() if self._machine is not None else None
 
-    def _await_converged(self) -> None:
-        """Wait for all replicas to catch up while the load continues, and record how long that takes."""
-        began_s = time.monotonic()
-        deadline_s = began_s + self._scenario.expect.converged_s
-        healed_s = self._arena.now_s()
-        while (missing := self._unconverged_reason(healed_s)) and time.monotonic() < deadline_s:
-            self._collect_exits()
-            time.sleep(POLL_INTERVAL_S)
-        if missing:
-            self._arena.emit("error", f"replicas did not catch up in time: {missing}")
-            return
-        self._converged_s = time.monotonic() - began_s
-        self._arena.emit("note", f"all replicas caught up {self._converged_s:.1f} s after the last fault")
-
-    def _unconverged_reason(self, healed_s: float) -> str:
-        return unhealthy_reason(self._target) or still_behind(self._log.region_lags, healed_s)
+    def _await_converged(self, healed_s: float) -> None:
+        """Record how long after `healed_s` all replicas have the writes up to then, and keep up with the new ones."""
+        self.live.phase = "faults healed; waiting for all replicas to catch up"
+        goals: dict[int, int] = {}
+        # Wait beyond a short limit, so that the report can say by how much it was missed.
+        deadline_s = healed_s + max(self._scenario.expect.converged_s, HEALTHY_TIMEOUT_S)
+        while missing := unhealthy_reason(self._target, goals) or still_behind(self._log.region_lags, healed_s):
+            if self._arena.now_s() > deadline_s:
+                self._arena.emit("error", f"replicas did not catch up in time: {missing}")
+                break
+            self._pause(RECOVERY_POLL_INTERVAL_S)
+        else:
+            self._converged_s = self._arena.now_s() - healed_s
+            self._arena.emit("note", f"all replicas caught up {self._converged_s:.1f} s after the last fault")
+        self._has_timed_recovery = True
 
     def _pause(self, seconds: float) -> None:
         deadline_s = time.monotonic() + seconds
@@ -360,7 +365,7 @@ class Run:
             hot_writes=hot_throttling(splits, operations),
         )
         moves = self._monitor.move_log.moves if self._monitor is not None else []
-        expectations = expect.evaluate(self._scenario.expect, seen)
+        expectations = self._expectations(seen)
         held = (
             all(line.held for line in expectations) and all(one.held for one in self._verdicts) and bool(self._verdicts)
         )
@@ -398,6 +403,11 @@ class Run:
             splits=tuple(with_throttling(split, operations) for split in splits),
         )
 
+    def _expectations(self, seen: expect.Measurements) -> list[Expectation]:
+        """Evaluate the expectations that apply. A run without a fault, for example, has no recovery."""
+        found = expect.evaluate(self._scenario.expect, seen)
+        return [line for line in found if line.name != "converged" or self._has_timed_recovery]
+
     def _added_nodes(self) -> dict[str, str]:
         if self._cluster is None:
             return {}
@@ -412,12 +422,13 @@ class Run:
         }
 
 
-def unhealthy_reason(target: Target) -> str:
+def unhealthy_reason(target: Target, goals: dict[int, int] | None = None) -> str:
     """Return why the cluster is not yet healthy, or "" if all processes are up and all replicas have caught up."""
     down = [member.name for member in target.members if not target.is_running(member.name)]
     if down:
         return f"not running: {', '.join(down)}"
     status = target.status()
+    late = [f"{node} in partition {partition}" for node, partition in lagging_replicas(status, goals)]
     if not status.is_led:
         return "a partition has no leader"
     layout = target.roster.layout
@@ -429,7 +440,6 @@ def unhealthy_reason(target: Target) -> str:
     apart = [node.id for node in status.nodes if len(node.peers) < len(status.nodes) - 1 or node.routers < routers]
     if apart:
         return f"not connected to all other processes: {', '.join(apart)}"
-    late = [f"{node} in partition {partition}" for node, partition in lagging_replicas(status)]
     return f"lagging: {', '.join(late)}" if late else ""
 
 

@@ -144,13 +144,24 @@ class Target(Protocol):
         """Return the file with the secret of the fault injection service (local.clients.faults)."""
 
 
-def lagging_replicas(status: ClusterStatus) -> list[tuple[str, int]]:
-    """Return the (node, partition) of every replica that lags, or is neither a leader nor a follower."""
+def lagging_replicas(status: ClusterStatus, goals: dict[int, int] | None = None) -> list[tuple[str, int]]:
+    """Return the (node, partition) of every replica that lags, or is neither a leader nor a follower.
+
+    `goals` has the log index that each partition's replicas must have applied, however small their lag is. A partition
+    that has a leader but no goal yet gets its current commit index.
+    """
+    if goals is not None:
+        for partition in status.partitions:
+            if partition.leader:
+                goals.setdefault(partition.id, max(replica.commit_index or 0 for replica in partition.replicas))
     return [
         (replica.node, partition.id)
         for partition in status.partitions
         for replica in partition.replicas
-        if replica.lag is None or replica.lag > LAG_ENTRIES_MAX or replica.role not in ORDINARY_ROLES
+        if replica.lag is None
+        or replica.lag > LAG_ENTRIES_MAX
+        or replica.role not in ORDINARY_ROLES
+        or (replica.applied_index or 0) < (goals or {}).get(partition.id, 0)
     ]
 
 

@@ -92,7 +92,7 @@ def scripted(name: str, *, at_s: float = 0.0, for_s: float | None, **options: An
 
 
 def test_fault_is_healed_when_its_duration_ends() -> None:
-    executor_of(scripted("a", for_s=0.2), scripted("b", at_s=0.1, for_s=0.02)).run(seconds=0.0)
+    executor_of(scripted("a", for_s=0.2), scripted("b", at_s=0.1, for_s=0.02)).run()
     assert TRACE == ["inject a", "inject b", "heal b", "heal a"]
 
 
@@ -101,20 +101,20 @@ def test_slow_heal_does_not_make_consecutive_faults_overlap() -> None:
         scripted("a", for_s=0.02, healing_s=0.4),
         scripted("b", at_s=0.1, for_s=0.05),
         scripted("c", at_s=0.25, for_s=0.02),
-    ).run(seconds=0.0)
+    ).run()
     assert TRACE == ["inject a", "heal a", "inject b", "heal b", "inject c", "heal c"]
 
 
 def test_fault_that_targets_a_leader_waits_until_one_is_elected() -> None:
     executor = executor_of(scripted("a", for_s=0.01, leaderless=iter([True] * 3)), scripted("b", for_s=0.01))
-    executor.run(seconds=0.0)
+    executor.run()
     assert TRACE == ["inject a", "inject b", "heal a", "heal b"]
     assert executor.problems == []
     assert [span.victims for span in executor.spans()] == [("n1",), ("n1",)]
 
 
 def test_other_faults_run_between_the_steps_of_a_long_fault() -> None:
-    executor_of(scripted("a", for_s=None, stepwise=True), scripted("b", at_s=0.04, for_s=0.01)).run(seconds=0.0)
+    executor_of(scripted("a", for_s=None, stepwise=True), scripted("b", at_s=0.04, for_s=0.01)).run()
     assert TRACE.index("inject b") < TRACE.index("step a 2") < TRACE.index("heal a")
     assert "heal b" in TRACE
 
@@ -122,7 +122,7 @@ def test_other_faults_run_between_the_steps_of_a_long_fault() -> None:
 @pytest.mark.parametrize("fails_in", ["inject", "steps"])
 def test_fault_that_fails_midway_is_healed_and_reported(fails_in: str) -> None:
     executor = executor_of(scripted("a", for_s=None, fails_in=fails_in, stepwise=fails_in == "steps"))
-    executor.run(seconds=0.0)
+    executor.run()
     assert TRACE[-1] == "heal a"
     assert len(executor.problems) == 1
     assert executor.spans()[0].victim == "n1"
@@ -134,7 +134,7 @@ def test_failed_heal_is_reported_and_other_faults_are_still_healed() -> None:
         scripted("a", for_s=9.0), scripted("b", for_s=9.0, fails_in="heal"), idle=interrupt_after(calls=5)
     )
     with pytest.raises(KeyboardInterrupt):
-        executor.run(seconds=9.0)
+        executor.run()
     executor.heal_all()
     assert TRACE == ["inject a", "inject b", "heal b", "heal a"]
     assert executor.problems == ["scripted n1 could not be healed: repair failed"]
@@ -147,7 +147,7 @@ def test_failed_heal_is_reported_and_other_faults_are_still_healed() -> None:
 
 def test_failed_heal_is_retried_at_the_end_of_the_run() -> None:
     executor = executor_of(scripted("a", for_s=0.02, fails_in="heal once"))
-    executor.run(seconds=0.0)
+    executor.run()
     assert TRACE == ["inject a", "heal a"]
     executor.heal_all()
     assert TRACE == ["inject a", "heal a", "heal a"]
@@ -187,7 +187,7 @@ def test_same_seed_gives_the_same_fault_schedule() -> None:
 def test_fault_cleanup_is_retried_after_ctrl_c_interrupts_it() -> None:
     interrupted = executor_of(scripted("a", for_s=0.1, fails_in="interrupt"))
     with pytest.raises(KeyboardInterrupt):
-        interrupted.run(seconds=0.0)
+        interrupted.run()
     interrupted.heal_all()
     assert (TRACE, interrupted.unhealed) == (["inject a", "heal a", "heal a"], [])
 
@@ -195,5 +195,5 @@ def test_fault_cleanup_is_retried_after_ctrl_c_interrupts_it() -> None:
 def test_slow_disk_fault_is_recorded_under_the_name_slow_sync() -> None:
     fault, for_s = scripted("a", for_s=0.01)
     executor = executor_of((fault.model_copy(update={"fault": "slow-disk"}), for_s))
-    executor.run(seconds=0.1)
+    executor.run()
     assert [span.name for span in executor.spans()] == ["slow_sync"]

@@ -214,7 +214,7 @@ def test_fault_can_wait_for_the_cluster_to_settle_after_the_previous_fault() -> 
     ]
     arena.pick = lambda text: [text]
     executor = Executor(arena, planned, lambda: None, is_settled)
-    executor.run(seconds=0.0)
+    executor.run()
     first, second = executor.spans()
     assert second.began_s >= first.ended_s
     assert len(polls) == 4

@@ -92,13 +92,17 @@ about: Delays a node until just before the final checks.
 seconds: 4
 workload: {registers: {clients: 2}}
 faults:
-  - {fault: delay, victim: n1, ms: 100, at: 0.2, for: 3.7}
+  - {fault: delay, victim: n3, ms: 100, at: 0.2, for: 3.7}
 """
 
 
-def test_replicas_are_compared_although_routers_still_avoid_a_node_that_was_slow(tmp_path: Path) -> None:
-    found, _ = run_scenario(tmp_path, SLOW_UNTIL_THE_END)
+def test_replicas_are_compared_on_a_node_that_was_slow_and_has_no_router_in_its_az(tmp_path: Path) -> None:
+    scenario = scenarios.load(SLOW_UNTIL_THE_END, "short.yaml")
+    target = LocalTarget(tmp_path / "cluster", routers=2, settings=settings_of(scenario))
+    found = Run(scenario, 7, target, tmp_path / "report", command="", rules=FaultServiceClients(target)).run()
     assert found.passed, found.verdicts
+    assert found.cluster.nodes["n3"] not in found.cluster.routers.values()
+    assert any(verdict.detail.endswith("compared on n1, n2, n3") for verdict in found.verdicts)
 
 
 TRANSFERS = f"""\
@@ -133,6 +137,9 @@ def test_missed_expectation_fails_the_run_and_keeps_the_logs(tmp_path: Path) -> 
     assert [line.name for line in found.expectations if not line.held] == ["write_gap_ms"]
     assert all(verdict.held for verdict in found.verdicts), "only the time limit was missed"
     assert (found.correctness, found.timing) == ("passed", "missed")
+    (caught_up,) = (event for event in found.events if "caught up" in event.text)
+    (recovery,) = (float(line.measured.split()[0]) for line in found.expectations if line.name == "converged")
+    assert recovery == pytest.approx(caught_up.at_s - found.faults[-1].ended_s, abs=0.3)
     assert found.machine_load is not None
     assert 0 < found.machine_load.cpu_percent <= 100
     assert found.machine_load.other_cpu_percent < found.machine_load.cpu_percent, "the cluster's own share is left out"

@@ -1,0 +1,34 @@
+"""When a replica counts as caught up, while writes continue."""
+
+from __future__ import annotations
+
+import pytest
+
+from chaos.targets.base import LAG_ENTRIES_MAX, lagging_replicas
+from local.status.cluster_status import ClusterStatus, PartitionRow, ReplicaRow
+
+pytestmark = pytest.mark.unit
+
+
+def status(*, committed: int, applied: int, leader: str = "n1") -> ClusterStatus:
+    replicas = (
+        ReplicaRow("n1", "leader", committed, committed, committed, lag=0),
+        ReplicaRow("n2", "follower", applied, applied, applied, lag=committed - applied),
+    )
+    return ClusterStatus("test", "id", (), (), (PartitionRow(1, "", leader, 1, replicas),))
+
+
+def test_replica_must_apply_the_writes_that_it_missed_however_few_they_are() -> None:
+    goals: dict[int, int] = {}
+    assert lagging_replicas(status(committed=12, applied=10), goals) == [("n2", 1)]
+    assert lagging_replicas(status(committed=20, applied=12), goals) == []
+
+
+def test_replica_that_has_the_missed_writes_must_also_keep_up() -> None:
+    assert lagging_replicas(status(committed=13 + LAG_ENTRIES_MAX, applied=12), {1: 12}) == [("n2", 1)]
+
+
+def test_partition_without_a_leader_gets_no_goal() -> None:
+    goals: dict[int, int] = {}
+    lagging_replicas(status(committed=12, applied=10, leader=""), goals)
+    assert goals == {}
