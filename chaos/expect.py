@@ -85,9 +85,10 @@ def _locks(expect: Expectations, locks: Locks | None) -> list[Expectation]:
                 )
             )
     if expect.recovered_transactions is not None:
-        wanted_text = f"at least {counted(expect.recovered_transactions, 'time')}, a leader finishes one for a router"
+        wanted_text = f"at least {expect.recovered_transactions} finished by a leader instead of a router"
         held = locks.recovered >= expect.recovered_transactions
-        found.append(_expectation("recovered_transactions", wanted_text, str(locks.recovered), held))
+        measured = f"{locks.recovered} (each leader counts its own)"
+        found.append(_expectation("recovered_transactions", wanted_text, measured, held))
     return found
 
 
