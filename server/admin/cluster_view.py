@@ -14,7 +14,9 @@ from typing import Any
 from server.admin import limits
 from topology.status.health import leader_of, most_current_replica, role_of
 from topology.status.problems import Problem
+from topology.status.readiness import router_ids
 from topology.status.recovery import loss_time
+from topology.status.slow_parts import _slow
 from wire import data_pb2 as pb
 
 UP, SILENT, DOWN = "up", "silent", "down"
@@ -145,6 +147,14 @@ def is_degraded(nodes: Sequence[Mapping[str, Any]]) -> bool:
     )
 
 
+def _disk_state(status: pb.NodeStatus) -> str:
+    if status.hung_disk_operation:
+        return "hung"
+    if status.disk_full:
+        return "full"
+    return "slow" if status.has_slow_disk or status.node_id in _slow(status.latencies.syncs) else "ok"
+
+
 def node_of(
     node: str, az: str, snapshot: NodeSnapshot, *, leads: int, membership: str, retired: bool
 ) -> dict[str, Any]:
@@ -159,6 +169,9 @@ def node_of(
         "leads": leads,
         "uptime_s": round(status.uptime_s) if status is not None else None,
         "peers": sorted(status.connected_peers) if status is not None else [],
+        "routers": sorted(router_ids(status)) if status is not None else [],
+        "slow_links": sorted(_slow(status.latencies.round_trips)) if status is not None else [],
+        "disk": _disk_state(status) if status is not None else "unknown",
         "faults": list(status.faults) if status is not None else [],
         "can_break": status is not None and status.fault_injection,
         "damage": status.damage if status is not None else "",

@@ -3,12 +3,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { scaleOf } from "./page/capacity_chart.js";
+import { peaksText, scaleFor } from "./page/charts.js";
 import { emptyTable } from "./page/emptying.js";
 import { buildSearch, indented } from "./page/expressions.js";
+import { labelWithUnit, plainText } from "./page/fault_labels.js";
 import { collect, csvLines } from "./page/files.js";
-import { errorText } from "./page/format.js";
+import { errorText, milliseconds } from "./page/format.js";
 import { pagesOf, retrying } from "./page/paging.js";
 import { StreamReader } from "./page/stream_reader.js";
+import { failuresText, faultText, headline, linkText, linksOf, nodeMarks, zoneState } from "./page/troubles.js";
 
 const NEVER = new AbortController().signal;
 const noWait = async () => {};
@@ -151,4 +154,113 @@ test("the editor puts a vector on one line, and changes no value", () => {
   const item = { vector, text: { S: JSON.stringify(vector, null, 2) } };
   assert.deepEqual(JSON.parse(indented(item)), item);
   assert.equal(indented(item).split("\n").length, 8);
+});
+
+test("the normal level of a chart stays visible after a short or a long spike", () => {
+  for (const spikeSamples of [1, 70]) {
+    const values = [null, 0, ...Array(100 - spikeSamples).fill(2), ...Array(spikeSamples).fill(5000)];
+    const { share, isLogarithmic } = scaleFor([{ values }]);
+    assert.deepEqual([isLogarithmic, share(0), share(5000)], [true, 0, 1]);
+    assert.ok(share(2) > 0.2);
+    assert.ok(share(4) - share(2) > 0.05, "a doubling is visible");
+  }
+});
+
+test("a chart without a spike has a linear scale", () => {
+  assert.equal(scaleFor([{ values: [100, 200] }, { values: [0, 400] }]).share(100), 0.25);
+  assert.equal(scaleFor([{ values: [null, 0] }]).share(0), 0);
+});
+
+test("each peak names its line", () => {
+  const series = [{ name: "median", values: [2, null, 30] }, { name: "p99", values: [4900, null, 50] }, { name: "unused", values: [0, null, 0] }];
+  assert.equal(peaksText(series, milliseconds).replaceAll("\u00a0", " "), "peak: median 30 ms, p99 4.9 s");
+});
+
+const fault = (kind, more) => ({ kind, text: `a ${kind} fault`, ms_left: 41_001, processes: [], links: [], ...more });
+const bothWays = (ones, others) => ones.flatMap((one) => others.flatMap((other) => [[one, other], [other, one]]));
+
+// A cluster with a node and a router in each of three AZs. `changes` overrides members of its processes, by id.
+function cluster(faults = [], changes = {}, leaders = ["n1", "n2", "n3"]) {
+  const [nodes, routers, zones] = [["n1", "n2", "n3"], ["r1", "r2", "r3"], ["az-a", "az-b", "az-c"]];
+  return {
+    nodes: nodes.map((id, at) => ({ id, az: zones[at], state: "up", peers: nodes.filter((peer) => peer !== id), routers, slow_links: [], disk: "ok", ...changes[id] })),
+    routers: routers.map((id, at) => ({ id, az: zones[at], responds: true, reason: "", ...changes[id] })),
+    partitions: leaders.map((leader, id) => ({ id, leader })),
+    active_faults: faults,
+  };
+}
+const DOWN = { state: "down", peers: [], routers: [] };
+const troubledLinks = (snapshot) => linksOf(snapshot).filter(({ state }) => ["cut", "slow"].includes(state)).map(linkText);
+const zoneStates = (snapshot) => snapshot.nodes.map(({ az }) => zoneState(az, linksOf(snapshot)));
+
+test("a fault's sentence is followed by its time left, rounded up", () => {
+  assert.deepEqual([41_001, 1000, null].map((msLeft) => faultText(fault("new", { ms_left: msLeft }))),
+    ["a new fault (42 s left)", "a new fault (1 s left)", "a new fault (until healed)"]);
+});
+
+test("the headline is empty for a healthy cluster, and names a fault of any kind", () => {
+  assert.deepEqual(headline(cluster()), []);
+  assert.deepEqual(headline(cluster([], { n3: { ...DOWN, retired: true } })), []);
+  assert.deepEqual(headline(cluster([fault("new")])), ["a new fault (42 s left)"]);
+});
+
+test("the headline starts with missing leaders, and names each failing router once", () => {
+  const changes = { r1: { responds: false, reason: "no connection" }, r2: { reason: "cannot reach a majority" } };
+  assert.deepEqual(headline(cluster([fault("down", { processes: ["r1"], ms_left: null })], changes, ["", "", ""])),
+    ["no leader for the catalog and partitions 1, 2", "a down fault (until healed)", "r2 cannot reach a majority"]);
+});
+
+test("a long headline counts what it leaves out", () => {
+  const sentences = headline(cluster(range(9).map(() => fault("new")), {}, ["n1", ...Array(20).fill("")]));
+  assert.deepEqual([sentences[0], sentences.length, sentences.at(-1)], ["no leader for 20 partitions", 5, "and 6 more"]);
+});
+
+test("an injected fault marks its links in its direction only, whatever the nodes report", () => {
+  const faults = [fault("cut", { links: [["n3", "n1"], ["r1", "n2"]] }), fault("loss", { links: bothWays(["n2"], ["r1", "r2"]) }), fault("new", { links: [["n1", "n2"]] })];
+  assert.deepEqual(troubledLinks(cluster(faults, { n1: { peers: ["n2"] } })),
+    ["the link from n3 to n1 is cut", "the link from r1 to n2 is cut", "the link between n2 and r2 is slow"]);
+});
+
+test("links that the nodes report as cut or slow are marked without an injected fault", () => {
+  const snapshot = cluster([], { n2: { slow_links: ["r3"] }, n3: { peers: ["n2"], routers: ["r2", "r3"] } });
+  const cut = ["n1 and n3 have no direct connection", "n3 and r1 have no direct connection"];
+  assert.deepEqual(troubledLinks(snapshot), [cut[0], "the link between n2 and r3 is slow", cut[1]]);
+  assert.deepEqual(headline(snapshot), cut);
+});
+
+test("an AZ that is cut off without an injected fault is named in the headline", () => {
+  const outside = { routers: ["r1", "r2"] };
+  const snapshot = cluster([], { n1: { ...outside, peers: ["n2"] }, n2: { ...outside, peers: ["n1"] }, n3: { peers: [], routers: ["r3"] } });
+  assert.deepEqual(headline(snapshot), ["az-c is cut off"]);
+});
+
+test("the links of a process that is down do not count as cut", () => {
+  const snapshot = cluster([], { n1: { peers: ["n2"], routers: ["r2", "r3"] }, n3: DOWN, r1: { responds: false } });
+  assert.deepEqual([troubledLinks(snapshot), zoneStates(snapshot)], [[], ["up", "up", "up"]]);
+});
+
+test("an AZ is cut off or slow only if all of its links to the outside are", () => {
+  const links = bothWays(["n3", "r3"], ["n1", "n2", "r1", "r2"]);
+  assert.deepEqual(zoneStates(cluster([fault("cut", { links })])), ["up", "up", "cut"]);
+  assert.deepEqual(zoneStates(cluster([fault("delay", { links })])), ["up", "up", "slow"]);
+  assert.deepEqual(zoneStates(cluster([fault("cut", { links: links.filter(([sender]) => sender.endsWith("3")) })])), ["up", "up", "up"]);
+  assert.deepEqual(zoneStates(cluster([fault("cut", { links: bothWays(["n3"], ["n1", "n2"]) })])), ["up", "up", "up"]);
+});
+
+test("a node's disk is marked once, whether the trouble is injected or reported", () => {
+  const { nodes } = cluster([], { n1: { disk: "slow" }, n2: { disk: "hung" } });
+  const faults = [fault("slow-disk", { processes: ["n1", "n3"] }), fault("new", { processes: ["n2"] })];
+  assert.deepEqual(nodes.map((node) => nodeMarks(node, faults)), [["slow disk"], ["disk hangs"], ["slow disk"]]);
+});
+
+test("everything that could not be healed is named", () => {
+  assert.equal(failuresText("Could not heal", { n1: "no connection", n2: "", r2: "timed out" }), "Could not heal n1: no connection; r2: timed out");
+  assert.equal(failuresText("Could not heal", { n1: "" }), "");
+});
+
+test("the form's labels have units, and its texts use the labels instead of keys", () => {
+  assert.deepEqual(["for", "jitter_ms", "bytes_per_s", "spare_retries"].map(labelWithUnit), ["Duration (seconds)", "Jitter (ms)", "Bandwidth (bytes/s)", "Spare retries"]);
+  const parameters = [{ name: "to", choices: ["stale-read"] }, { name: "offset_ms", choices: [] }];
+  assert.equal(plainText("stale-read: without `to`, set offset_ms, like `kill -9` on my_table", { parameters }),
+    "For stale read: without “Other end”, set “Clock offset”, like “kill -9” on my_table");
 });

@@ -124,6 +124,7 @@ export function watchCluster(show, checkSession) {
       trouble.textContent = "Lost the connection to the router. This page shows the last known state. Reconnecting…";
       trouble.hidden = false;
       byId("top").dataset.state = "bad";
+      byId("headline").textContent = "the state of the cluster is unknown";
       // The browser does not reconnect after an error status.
       if (stream?.readyState === EventSource.CLOSED) {
         close();

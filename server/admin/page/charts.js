@@ -6,20 +6,23 @@ import { isReplicaBehind } from "./map.js";
 
 const MINUTE_MS = 60_000;
 const WIDTH = 240;
-const HEIGHT = 44;
+const HEIGHT = 52;
+// A chart has a logarithmic scale if its peak is more than this many times its normal level.
+const SPIKE_RATIO = 10;
 
+// Each line has a style, a name, and a function that returns its value in a sample.
 const CHARTS = [
-  { name: "Requests", lines: [["main", (one) => one.perS], ["warn", (one) => one.throttledPerS], ["bad", (one) => one.errorsPerS]],
+  { name: "Requests", lines: [["main", "requests", (one) => one.perS], ["warn", "throttled", (one) => one.throttledPerS], ["bad", "errors", (one) => one.errorsPerS]],
     now: (one) => `${count(one.perS)}/s`, axis: (top) => `${count(top)}/s`,
     more: (one) => `${count(one.errorsPerS)} errors/s${one.throttledPerS ? `, ${count(one.throttledPerS)} throttled/s` : ""}` },
-  { name: "Median latency", lines: [["main", (one) => one.p50], ["faint", (one) => one.p99]],
+  { name: "Median latency", lines: [["main", "median", (one) => one.p50], ["faint", "p99", (one) => one.p99]],
     now: (one) => milliseconds(one.p50), more: (one) => (one.p99 === null ? "no requests" : `99th percentile: ${milliseconds(one.p99)}`), axis: milliseconds },
-  { name: "Staleness", lines: [["warn", (one) => one.behindMs]],
+  { name: "Staleness", lines: [["warn", "staleness", (one) => one.behindMs]],
     now: (one) => (one.behindMs ? milliseconds(one.behindMs) : one.unknown ? "unknown" : "none"),
     more: (one) => [one.behindMs && `${one.behindNode} is furthest behind`, one.unknown].filter(Boolean).join("; ") || "all followers up to date",
     axis: milliseconds },
-  { name: "Elections", lines: [["main", (one) => one.elections]],
-    now: (one) => (one.terms ? count(one.terms) : "unknown"), more: () => "since cluster creation", axis: count },
+  { name: "Elections", lines: [["main", "elections", (one) => one.elections]],
+    now: (one) => (one.terms ? count(one.terms) : "unknown"), more: () => "since cluster creation", axis: (top) => `${count(top)} at once` },
 ];
 
 export class Charts {
@@ -27,11 +30,12 @@ export class Charts {
     this.tiles = CHARTS.map((chart) => {
       const now = h("strong");
       const more = h("span", { class: "more" });
-      const top = h("span", { class: "axis", "aria-hidden": "true" });
+      const peaks = h("p", { class: "peaks" });
+      const scaleName = h("span", { class: "axis" });
       const drawing = svg("svg", { role: "img", viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none" });
       const times = h("p", { class: "times" });
-      root.append(h("div", { class: "tile" }, h("h3", {}, chart.name), now, more, h("div", { class: "plot" }, drawing, top), times));
-      return { chart, now, more, top, drawing, times };
+      root.append(h("div", { class: "tile" }, h("h3", {}, chart.name), now, more, h("div", { class: "plot" }, drawing, scaleName), times, peaks));
+      return { chart, now, more, peaks, scaleName, drawing, times };
     });
   }
 
@@ -50,24 +54,42 @@ export class Charts {
     this.tiles.forEach((tile) => this.draw(tile));
   }
 
-  draw({ chart, now, more, top, drawing, times }) {
+  draw({ chart, now, more, peaks, scaleName, drawing, times }) {
     const latest = this.snapshots.at(-1);
     setText(now, chart.now(latest));
     setText(more, chart.more(latest));
     times.replaceChildren(...[1, 0.5, 0].map((share) => h("time", {}, clock(latest.atMs - share * this.spanMs))));
-    const values = this.snapshots.flatMap((snapshot) => chart.lines.map(([, value]) => value(snapshot) ?? 0));
-    const highest = Math.max(...values);
-    setText(top, highest ? `peak ${chart.axis(highest)}` : "");
+    const series = chart.lines.map(([kind, name, value]) => ({ kind, name, values: this.snapshots.map(value) }));
+    const scale = scaleFor(series);
+    setText(scaleName, scale.isLogarithmic ? "log scale" : "");
+    setText(peaks, peaksText(series, chart.axis));
     const x = (index) => WIDTH * (1 - (latest.atMs - this.snapshots[index].atMs) / this.spanMs);
-    const y = (value) => HEIGHT - 2 - ((HEIGHT - 6) * value) / (highest || 1);
+    const y = (value) => HEIGHT - 2 - (HEIGHT - 6) * scale.share(value);
     const marks = this.snapshots.flatMap((snapshot, index) =>
       snapshot.elections ? [svg("line", { class: "election", x1: x(index), x2: x(index), y1: 0, y2: HEIGHT })] : []);
     // Draw the warning and error lines only if they have a nonzero value.
-    const drawn = chart.lines.filter(([kind, value]) => !["bad", "warn"].includes(kind) || this.snapshots.some(value));
-    const lines = drawn.map(([kind, value]) => svg("path", { class: kind, d: path(this.snapshots.map(value), x, y) }));
+    const drawn = series.filter(({ kind, values }) => !["bad", "warn"].includes(kind) || values.some(Boolean));
+    const lines = drawn.map(({ kind, values }) => svg("path", { class: kind, d: path(values, x, y) }));
     drawing.replaceChildren(...marks, ...lines);
-    drawing.setAttribute("aria-label", `${chart.name}, ${this.title.toLowerCase()}: now ${now.textContent}, ${highest ? `highest ${chart.axis(highest)}` : "no earlier activity"}`);
+    drawing.setAttribute("aria-label", `${chart.name}, ${this.title.toLowerCase()}: now ${now.textContent}`);
   }
+}
+
+// `share` maps a value to its share of the chart's height. The normal level is the lower quartile of the first line's
+// nonzero values, so a spike can last for most of the chart's time without flattening the rest.
+export function scaleFor(series) {
+  const highest = Math.max(0, ...series.flatMap(({ values }) => values));
+  const sorted = series[0].values.filter(Boolean).sort((one, other) => one - other);
+  const normal = sorted[Math.floor(sorted.length / 4)] ?? highest;
+  const isLogarithmic = highest > SPIKE_RATIO * normal;
+  const stretch = (value) => (isLogarithmic ? Math.log1p((SPIKE_RATIO * value) / normal) : value);
+  return { isLogarithmic, share: (value) => stretch(value) / (stretch(highest) || 1) };
+}
+
+// States the peak of each line that has one. Non-breaking spaces keep each name with its value.
+export function peaksText(series, format) {
+  const peaks = series.filter(({ values }) => values.some(Boolean)).map(({ name, values }) => `${name} ${format(Math.max(...values))}`);
+  return peaks.length ? `peak: ${peaks.map((peak) => peak.replaceAll(" ", "\u00a0")).join(", ")}` : "";
 }
 
 // Returns the reason why the staleness of some follower is unknown, or "" if it is known for all.

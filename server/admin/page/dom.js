@@ -28,6 +28,11 @@ export function setText(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }
 
+// Keeps the user's selection, and an open tooltip or drop-down list, while nothing changes.
+export function replaceIfChanged(parent, children) {
+  if (children.length !== parent.children.length || children.some((child, at) => !child.isEqualNode(parent.children[at]))) parent.replaceChildren(...children);
+}
+
 export const options = (values, text = (value) => value) => values.map((value) => h("option", { value }, text(value)));
 export const field = (text, ...controls) => h("label", { class: "field" }, text, ...controls);
 export const button = (text, onclick, properties) => h("button", { type: "button", onclick, ...properties }, text);

@@ -3,9 +3,10 @@
 import { injectFault } from "./api.js";
 import { alertOf, button, byId, field, h, options, setText } from "./dom.js";
 import { openDialog } from "./editor.js";
+import { labelOf, labelWithUnit, plainText, spaced } from "./fault_labels.js";
 import { FAULTS } from "./fault_table.js";
-import { stateText } from "./map.js";
 import { clickOnEnter } from "./table_dialogs.js";
+import { failuresText, stopsProcess, timeLeft } from "./troubles.js";
 
 // The faults that have a button on the map, with their arguments.
 const SHORTCUTS = {
@@ -25,7 +26,13 @@ function takeTokenFromLink() {
 
 export class FaultControls {
   constructor(events) {
-    this.events = events;
+    // An error also stays beside the buttons until the next request, because later events soon push it out of sight.
+    this.events = {
+      add(event) {
+        events.add(event);
+        setText(byId("fault-error"), event.kind === "bad" ? event.text : "");
+      },
+    };
     takeTokenFromLink();
     addEventListener("hashchange", takeTokenFromLink);
     byId("more-faults").addEventListener("click", () => this.openForm("delay"));
@@ -38,9 +45,20 @@ export class FaultControls {
     byId("fault-hint").hidden = isOn;
     setText(byId("fault-hint-how"), command ? "run" : "restart every node and router with this setting in cluster.yaml:");
     setText(byId("fault-hint-code"), command || "fault_injection: {enabled: true}");
-    const advice = (node) => node.restart_obstacle || (isOn ? "Choose Restart or Heal all." : `Start it with: ${node.start_command}`);
-    const down = snapshot.nodes.filter((node) => node.state !== "up" && !node.retired);
-    setText(byId("faults"), [...snapshot.faults, ...down.map((node) => `${node.id} is ${stateText(node)}. ${node.state === "down" ? advice(node) : "It may be paused."}`)].join("\n"));
+    this.listFaults(snapshot);
+  }
+
+  // Keeps the rows and changes only their text, so that a command stays selected during the countdown.
+  listFaults({ active_faults: faults, nodes, fault_injection: isOn }) {
+    const list = byId("faults");
+    list.hidden = !faults.length;
+    while (list.children.length > faults.length) list.lastChild.remove();
+    faults.forEach((fault, index) => {
+      const row = list.children[index] ?? list.appendChild(h("li", {}, h("span"), h("span", { class: "left" }), h("p", { class: "more" })));
+      const down = nodes.find((node) => node.state === "down" && stopsProcess(fault, node.id));
+      const advice = down && (down.restart_obstacle || (isOn ? "Choose Restart or Heal all." : `Start it with: ${down.start_command}`));
+      [fault.text, timeLeft(fault), advice ?? ""].forEach((text, part) => setText(row.children[part], text));
+    });
   }
 
   // The buttons of a "node" or a "zone". A fault that needs another argument opens the form.
@@ -48,9 +66,9 @@ export class FaultControls {
     return h("div", { class: "buttons", role: "group", "aria-label": `Faults for ${victim}` }, Object.entries(SHORTCUTS[kind]).map(([fault, preset]) => {
       const { description, parameters } = faultNamed(fault);
       const request = { fault, victim, ...preset };
-      const label = fault[0].toUpperCase() + fault.slice(1).replace("-", " ");
+      const label = labelOf(fault);
       const isComplete = parameters.every((parameter) => !parameter.is_required || parameter.name in request);
-      const title = `${requestText(request)}: ${description}`;
+      const title = `${requestText(request)}: ${plainText(description, { parameters })}`;
       return isComplete ? button(label, () => this.press(request), { title }) : button(`${label}…`, () => this.openForm(fault, victim), { title });
     }));
   }
@@ -59,14 +77,15 @@ export class FaultControls {
     const fields = h("div", { class: "fault-form" });
     const showFields = () => {
       const fault = faultNamed(choice.value);
-      fields.replaceChildren(h("p", {}, fault.description), ...fault.parameters.map((parameter) =>
-        h("div", {}, field(parameter.name, this.control(fault, parameter, victim)), h("p", { class: "more" }, parameter.description))));
+      fields.replaceChildren(h("p", {}, plainText(fault.description, fault)), ...fault.parameters.map((parameter) =>
+        h("div", {}, field(labelWithUnit(parameter.name), this.control(fault, parameter, victim)), h("p", { class: "more" }, plainText(parameter.description, fault)))));
     };
-    const choice = select(FAULTS.map((fault) => fault.name), name, { onchange: showFields });
+    const choice = select(FAULTS.map((fault) => fault.name), name, { onchange: showFields }, labelOf);
     const inject = () => guard(() => {
       const given = [...fields.querySelectorAll("[name]")].filter((input) => input.value || input.validity.badInput);
       const valueOf = (input) => (input.type === "checkbox" ? input.checked : input.type === "number" && input.value ? input.valueAsNumber : input.value);
-      return this.send({ fault: choice.value, ...Object.fromEntries(given.map((input) => [input.name, valueOf(input)])) });
+      return this.send({ fault: choice.value, ...Object.fromEntries(given.map((input) => [input.name, valueOf(input)])) })
+        .catch((error) => Promise.reject(new Error(plainText(error.message, faultNamed(choice.value)))));
     });
     showFields();
     const guard = openDialog("Inject a fault", [field("Fault", choice), fields], [button("Inject", inject, { class: "primary" })]);
@@ -76,8 +95,8 @@ export class FaultControls {
     const processes = [...this.snapshot.nodes, ...(fault.victims === "links" ? this.snapshot.routers : [])];
     const names = [...processes.map(({ id }) => id), ...new Set(this.snapshot.nodes.map(({ az }) => az))];
     if (name === "victim") return select(names, victim, { name });
-    if (name === "to") return isRequired ? select(names, names.find((other) => other !== victim), { name }) : select(["", ...names], "", { name });
-    if (choices.length) return select(choices, value ?? choices[0], { name });
+    if (name === "to") return isRequired ? select(names, names.find((other) => other !== victim), { name }) : select(["", ...names], "", { name }, (other) => other || "the rest of the cluster");
+    if (choices.length) return select(choices, value ?? choices[0], { name }, spaced);
     return h("input", { name, type: { bool: "checkbox", str: "text" }[type] ?? "number", value: name === "for" ? byId("heal-after").value : value });
   }
 
@@ -91,7 +110,8 @@ export class FaultControls {
     events.add({ text: `requested: ${requestText(request)}` });
     try {
       const errors = await injectFault(isTimed ? { for: Number(byId("heal-after").value), ...request } : request, token);
-      for (const [name, why] of Object.entries(errors)) if (why) events.add({ kind: "bad", text: `${requestText(request)} failed on ${name}: ${why}` });
+      const text = failuresText(request.action === "heal-all" ? "Could not heal" : `${requestText(request)} failed on`, errors);
+      if (text) events.add({ kind: "bad", text });
     } catch (error) {
       if (error.status !== 401) throw new Error(error.message);
       this.askToken(request, events, token && error.message);
@@ -118,4 +138,4 @@ function requestText({ action, target, fault, victim, to, kind, ...values }) {
   return [action?.replace("-", " "), target, fault, victim, to, kind, ...flags].filter(Boolean).join(" ");
 }
 
-const select = (values, value, properties) => Object.assign(h("select", properties, options(values)), { value });
+const select = (values, value, properties, text) => Object.assign(h("select", properties, options(values, text)), { value });

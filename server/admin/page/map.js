@@ -1,18 +1,21 @@
-// Draws the AZs, nodes, partitions and leaders, and animates changes of leader.
+// Draws the AZs, nodes, network, partitions and leaders, and animates changes of leader.
 // Invariant: elements are kept while the cluster has the same shape, so that focus and animations are preserved.
 
-import { button, h, setText, svg } from "./dom.js";
+import { button, h, replaceIfChanged, setText, svg } from "./dom.js";
 import { duration, listed, milliseconds, partitionName, plural, when } from "./format.js";
+import { NETWORK_PX, drawNetwork, isTroubled } from "./network.js";
+import { linkText, linksOf, nodeMarks, routerText, zoneState } from "./troubles.js";
 
 const ROW_PX = 30;
 const ROW_PX_DENSE = 22;
 const ROWS_DENSE = 12;
+// In a narrower column, a replica's label is above it, because it would not fit beside it.
+const COLUMN_PX_WIDE = 190;
 
 // The names and the problems of the routers in `az`, which is empty for regional routers.
 function routerTexts(all, az) {
   const routers = all.filter((router) => router.az === az);
-  const silence = (router) => (router.reason === "timed out" ? "is not responding: " : "is down: ");
-  const trouble = routers.filter((router) => router.reason).map((router) => `${router.id} ${router.responds ? "" : silence(router)}${router.reason}`);
+  const trouble = routers.filter((router) => router.reason).map(routerText);
   return { names: routers.length ? `router ${listed(routers.map((router) => router.id))}` : "", trouble: trouble.join("; ") };
 }
 
@@ -26,6 +29,7 @@ export class ClusterMap {
 
   update(snapshot) {
     this.snapshot = snapshot;
+    this.links = linksOf(snapshot);
     this.canBreak ||= snapshot.fault_injection;
     const shape = JSON.stringify([snapshot.nodes.map((node) => [node.id, node.az]), snapshot.partitions.map((one) => one.id), this.canBreak]);
     if (shape !== this.shape) this.build(shape);
@@ -48,7 +52,8 @@ export class ClusterMap {
     this.replicas = new Map();
     this.bands = new Map([...this.zones.keys()].map((az) => [az, svg("rect", { class: "band", rx: 6, y: -8 })]));
     this.rows = new Map(partitions.map((one) => [one.id, this.buildRow(one)]));
-    this.drawing = svg("svg", { role: "group" }, [...this.bands.values()], [...this.rows.values()].map((row) => row.group));
+    this.network = svg("g", { class: "network", role: "img" });
+    this.drawing = svg("svg", { role: "group" }, [...this.bands.values()], this.network, [...this.rows.values()].map((row) => row.group));
     const grid = h("div", { class: "zones" }, h("span"), [...this.zones.values()].map((zone) => zone.card));
     grid.style.setProperty("--nodes", nodes.length);
     this.grid = h("div", { class: "map-inner" }, grid, this.drawing);
@@ -63,8 +68,9 @@ export class ClusterMap {
     const buttons = this.canBreak && this.faults.buttons("node", node.id);
     const restart = button("Restart", () => this.faults.press({ action: "restart", target: node.id }), { class: "primary", "aria-label": `Restart ${node.id}` });
     const membership = h("span", { class: "membership" });
-    const card = h("div", { class: "node" }, h("h4", {}, node.id), state, membership, restart, buttons, more);
-    return { card, state, membership, more, buttons, restart };
+    const marks = h("p", { class: "marks" });
+    const card = h("div", { class: "node" }, h("h4", {}, node.id), state, membership, restart, buttons, more, marks);
+    return { card, state, membership, marks, more, buttons, restart };
   }
 
   buildZone(az, nodes) {
@@ -81,14 +87,14 @@ export class ClusterMap {
 
   buildRow(partition) {
     const label = svg("text", { class: "row-label", x: 0 });
-    const track = svg("line", { class: "track" });
+    const track = svg("g");
     const leader = svg("circle", { class: "leader moving", r: 8 });
     const cells = svg("g");
     return { label, track, leader, cells, group: svg("a", { href: `#partition/${partition.id}`, "data-partition": partition.id }, svg("title", {}, `Open ${partitionName(partition.id)}`), track, cells, leader, label) };
   }
 
   updateNode(node) {
-    const { card, state, membership, more, buttons, restart } = this.nodes.get(node.id);
+    const { card, state, membership, marks, more, buttons, restart } = this.nodes.get(node.id);
     card.dataset.state = node.state;
     card.dataset.membership = node.membership;
     card.classList.toggle("retired", node.retired);
@@ -101,19 +107,17 @@ export class ClusterMap {
     if (node.state === "up") text = unreachable.length ? `cannot reach ${listed(unreachable)}` : `up for ${duration(node.uptime_s)}`;
     more.classList.toggle("bad", !node.retired && (node.state !== "up" || unreachable.length > 0));
     setText(more, text);
+    replaceIfChanged(marks, nodeMarks(node, this.snapshot.active_faults).map((mark) => h("span", {}, mark)));
     restart.hidden = !this.canBreak || node.state !== "down" || Boolean(node.restart_obstacle);
     for (const control of buttons ? buttons.children : []) control.disabled = node.state !== "up";
   }
 
   updateZone(az, zone) {
-    const faults = this.snapshot.nodes.flatMap((node) => node.faults);
-    const isCut = faults.some((fault) => fault.startsWith(`az-${az}-`));
-    const isSlow = faults.some((fault) => fault.startsWith(`slow-${az}-`));
+    const state = zoneState(az, this.links);
     const { names, trouble } = routerTexts(this.snapshot.routers, az);
-    zone.card.dataset.state = isCut ? "cut" : isSlow ? "slow" : "up";
-    setText(zone.state, isCut ? "cut off" : isSlow ? "delayed" : names);
+    zone.card.dataset.state = this.bands.get(az).dataset.state = state;
+    setText(zone.state, { cut: "cut off", slow: "slow network", up: names }[state]);
     setText(zone.trouble, trouble);
-    this.bands.get(az).dataset.state = zone.card.dataset.state;
   }
 
   // Positions the rows and columns for the current width.
@@ -122,8 +126,9 @@ export class ClusterMap {
     const width = this.grid.clientWidth;
     const labelPx = parseFloat(getComputedStyle(this.grid).getPropertyValue("--label-px"));
     const columnPx = (width - labelPx) / nodes.length;
-    const rowPx = partitions.length > ROWS_DENSE ? ROW_PX_DENSE : ROW_PX;
-    const height = rowPx * partitions.length + 8;
+    const isNarrow = this.drawing.classList.toggle("narrow", columnPx < COLUMN_PX_WIDE);
+    const rowPx = partitions.length > ROWS_DENSE && !isNarrow ? ROW_PX_DENSE : ROW_PX;
+    const height = NETWORK_PX + rowPx * partitions.length + 8;
     this.drawing.setAttribute("viewBox", `0 0 ${width} ${height}`);
     this.drawing.setAttribute("height", height);
     const at = new Map(nodes.map((node, index) => [node.id, labelPx + columnPx * (index + 0.5)]));
@@ -135,8 +140,10 @@ export class ClusterMap {
       band.setAttribute("height", height + 8);
       column += zone.nodes.length;
     }
+    replaceIfChanged(this.network, drawNetwork(this.snapshot, this.links, at, columnPx));
+    this.network.setAttribute("aria-label", `Network: ${this.links.filter(isTroubled).map(linkText).join("; ") || "no link is cut or slow"}`);
     const seen = new Set();
-    partitions.forEach((partition, index) => this.drawRow(partition, 4 + rowPx * (index + 0.5), at, seen));
+    partitions.forEach((partition, index) => this.drawRow(partition, NETWORK_PX + 4 + rowPx * (index + 0.5), at, seen));
     for (const [key, cell] of this.replicas) {
       if (seen.has(key)) continue;
       cell.group.remove();
@@ -147,11 +154,7 @@ export class ClusterMap {
 
   drawRow(partition, y, at, seen) {
     const row = this.rows.get(partition.id);
-    const positions = partition.replicas.map((replica) => at.get(replica.node)).filter((x) => x !== undefined);
-    row.track.setAttribute("x1", Math.min(...positions));
-    row.track.setAttribute("x2", Math.max(...positions));
-    row.track.setAttribute("y1", y);
-    row.track.setAttribute("y2", y);
+    replaceIfChanged(row.track, this.tracks(partition, y, at));
     row.label.setAttribute("y", y + 4);
     row.label.classList.toggle("bad", !partition.leader);
     setText(row.label, partition.id === 0 ? "catalog" : `p${partition.id}`);
@@ -167,6 +170,19 @@ export class ClusterMap {
       const move = this.snapshot.moves.find((one) => one.partition === partition.id && one.destination === replica.node);
       this.drawReplica(this.replicas.get(key) ?? this.addReplica(key, row), replica, move, at.get(replica.node), y);
     }
+  }
+
+  // Returns a line from the leader to each other replica. Without a leader, the lines start at the first replica.
+  tracks({ leader, replicas }, y, at) {
+    const members = replicas.map(({ node }) => node).filter((node) => at.has(node));
+    const hub = at.has(leader) ? leader : members[0];
+    const links = this.links.filter(({ one, other }) => [one.id, other.id].includes(hub) && members.includes(one.id) && members.includes(other.id));
+    return links.map(({ one, other, state }) => {
+      const [x1, x2] = [at.get(one.id), at.get(other.id)];
+      // A line curves around a replica that it passes, if the lines would otherwise hide each other's state.
+      const isCurved = links.some(isTroubled) && members.some((node) => x1 < at.get(node) && at.get(node) < x2);
+      return svg("path", { class: "track", "data-state": state, d: `M${x1} ${y}Q${(x1 + x2) / 2} ${isCurved ? y + 24 : y} ${x2} ${y}` });
+    });
   }
 
   addReplica(key, row) {
@@ -196,7 +212,7 @@ export class ClusterMap {
   }
 }
 
-export const stateText = (node) => (node.state === "silent" ? "not responding" : node.state);
+const stateText = (node) => (node.state === "silent" ? "not responding" : node.state);
 
 // Every write causes a brief lag, so a replica counts as behind only if it also lagged at an earlier snapshot.
 export const isReplicaBehind = (replica) => replica.lag > 0 && replica.behind_ms > 0;

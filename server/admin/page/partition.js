@@ -1,7 +1,7 @@
 // A partition's page: its replicas and their logs side by side, and its Raft events. It polls once per snapshot.
 
 import { failureText, raft } from "./api.js";
-import { byId, h, options, setText } from "./dom.js";
+import { byId, h, options, replaceIfChanged, setText } from "./dom.js";
 import { count, partitionName, plural, when } from "./format.js";
 
 const TERM_COLOURS = 5;
@@ -32,11 +32,10 @@ export class PartitionView {
     const choice = byId("partition-choice");
     replaceIfChanged(choice, options(snapshot.partitions.map(({ id }) => id), partitionName));
     if (choice.value !== this.id) choice.value = this.id;
-    byId("partition-hint").hidden = !snapshot.fault_injection || snapshot.faults.length > 0 || !this.partition?.id;
+    byId("partition-hint").hidden = !snapshot.fault_injection || snapshot.active_faults.length > 0 || !this.partition?.id;
     byId("partition-isolate").disabled = !this.partition?.leader;
     byId("partition-isolate").hidden = byId("partition-heal").hidden = !snapshot.fault_injection;
     setText(byId("partition-load"), byId("load").textContent);
-    setText(byId("partition-faults"), snapshot.faults.join("; "));
     if (this.partition) this.pending ??= this.poll(this.id).finally(() => (this.pending = null));
     else setText(byId("partition-trouble"), `Partition ${this.id} does not exist in this cluster. Choose one from the list.`);
   }
@@ -51,11 +50,6 @@ export class PartitionView {
     replaceIfChanged(byId("partition-log"), report.log.map((row) => logRow(row, report.replicas)));
     replaceIfChanged(byId("partition-incidents"), report.incidents.map(incident).reverse());
   }
-}
-
-// Keeps the user's selection, and an open drop-down list, while nothing changes.
-function replaceIfChanged(parent, children) {
-  if (children.length !== parent.children.length || children.some((child, at) => !child.isEqualNode(parent.children[at]))) parent.replaceChildren(...children);
 }
 
 const replicaHead = ({ node, problem, role, term, voted_for: vote }, nodes) => h("th", { scope: "col", "data-node": node, "data-role": role ?? "unknown" },

@@ -47,6 +47,23 @@ async function audit(where) {
   assert.deepEqual(found, [], `accessibility of ${where}`);
 }
 
+// Fails if anything in the overview or in a dialog is cut off, or needs sideways scrolling, in a narrow window.
+async function fitsNarrowWindow(where) {
+  const size = page.viewportSize();
+  await page.setViewportSize({ ...size, width: 420 });
+  await page.locator("#map .narrow").waitFor();
+  const clipped = await page.evaluate(() => {
+    const all = (selector) => [...document.querySelectorAll(selector)];
+    const { right } = document.getElementById("map").getBoundingClientRect();
+    return [
+      ...all("html, #map, .zone, #view-cluster .scroll, .tile .more, dialog").filter((box) => box.scrollWidth > box.clientWidth),
+      ...all("#map text").filter((text) => text.getBoundingClientRect().right > right),
+    ].map((element) => element.textContent.slice(0, 60));
+  });
+  assert.deepEqual(clipped, [], `clipped in ${where}`);
+  await page.setViewportSize(size);
+}
+
 async function session(...steps) {
   try {
     for (const step of steps) await step();
@@ -61,4 +78,4 @@ async function session(...steps) {
   }
 }
 
-export { askTest, audit, expectRefusals, page, log, session, shot, url };
+export { askTest, audit, expectRefusals, fitsNarrowWindow, page, log, session, shot, url };

@@ -31,7 +31,7 @@ async function isolateOnce() {
   await waitForCommitsOnAllReplicas();
   const [response] = await Promise.all([page.waitForResponse("**/api/faults"), press("Isolate the leader")]);
   isolated = response.request().postDataJSON().victim;
-  await view.locator("#partition-faults", { hasText: isolated }).waitFor();
+  await page.locator("#headline", { hasText: isolated }).waitFor();
   const head = `[data-node="${isolated}"]`;
   await view.locator(`tr:has(${head}:not([data-role="leader"], [data-role="unknown"])):has([data-role="leader"])`).waitFor();
   return (await entries(isolated, "conflicting").count()) > 0;

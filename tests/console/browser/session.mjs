@@ -4,7 +4,7 @@
 
 import assert from "node:assert/strict";
 import { diagnoseATable } from "./capacity.mjs";
-import { askTest, audit, expectRefusals, page, log, session, shot, url } from "./harness.mjs";
+import { askTest, audit, expectRefusals, fitsNarrowWindow, page, log, session, shot, url } from "./harness.mjs";
 import { watchRequests } from "./requests.mjs";
 import { workWithATable } from "./tables.mjs";
 
@@ -12,7 +12,9 @@ const leaderOf = (partition) => page.locator(`[data-partition="${partition}"] .l
 const buttonsOf = (name) => page.getByRole("group", { name: `Faults for ${name}` });
 const RESTART = { timeout: 45_000 };
 const press = (name) => page.getByRole("button", { name, exact: true }).click();
-const activeFaults = page.getByRole("status", { name: "Active faults" });
+const activeFaults = page.getByRole("list", { name: "Active faults" });
+const headline = page.locator("#headline");
+const link = (text) => page.locator("#map .link", { hasText: text });
 const summary = page.locator("#summary");
 const tile = (name) => page.locator(".tile", { has: page.getByRole("heading", { name }) });
 
@@ -52,7 +54,9 @@ async function killALeader() {
   await waitFor("seen down after", { run: (id) => [...document.querySelectorAll(".node")].some((node) => node.dataset.state === "down" && node.querySelector("h4").textContent === id), argument: victim });
   await waitFor("another leader after", { run: (id) => ![id, ""].includes(document.querySelector('[data-partition="1"] .leader').dataset.node), argument: victim });
   await page.waitForFunction((x) => Math.abs(document.querySelector('[data-partition="1"] .leader').getBoundingClientRect().x - x) > 50, before.x);
-  await activeFaults.getByText(`${victim} is down. The chaos run or test that owns this cluster`).waitFor();
+  await activeFaults.getByText(new RegExp(`${victim} .*\\(until healed\\)The chaos run or test that owns this cluster`)).waitFor();
+  await press("Heal all");
+  await page.getByRole("alert").getByText(new RegExp(`^Could not heal .*${victim}.*The chaos run or test`)).waitFor();
   await askTest(`killed ${victim}`);
   await page.getByRole("button", { name: `Restart ${victim}` }).click();
   await summary.getByText("3 of 3 nodes up").waitFor(RESTART);
@@ -64,6 +68,8 @@ async function inject(values) {
     const control = name === "fault" ? form.getByRole("combobox").first() : form.locator(`[name="${name}"]`);
     await ((await control.evaluate((element) => element.tagName)) === "SELECT" ? control.selectOption(value) : control.fill(value));
   }
+  assert.doesNotMatch(await form.innerText(), /[`_]/);
+  await fitsNarrowWindow("the form for faults");
   await shot(`console_form_${values.fault ?? "cut"}`);
   await form.getByRole("button", { name: "Inject" }).click();
 }
@@ -75,15 +81,22 @@ async function cutALinkAndSlowDisks() {
   await audit("the form for faults");
   await inject({ to: "n3" });
   await page.locator(".node").getByText("cannot reach n3", { exact: true }).waitFor();
-  await activeFaults.getByText("the link between n1 and n3 is cut").waitFor();
+  await link("the link between n1 and n3 is cut").locator("use").waitFor();
+  const secondsLeft = Number(/n1.*n3.* \((\d+) s left\)$/.exec(await activeFaults.textContent())[1]);
+  await page.waitForFunction((before) => /(\d+) s left/.exec(document.getElementById("faults").textContent)[1] < before, secondsLeft);
+  await press("More faults…");
+  await inject({ fault: "delay", victim: "r2", to: "n2", direction: "out", ms: "5" });
+  await link("the link from r2 to n2 is slow").locator(".arrow").waitFor();
   for (const node of ["n2", "n3"]) await buttonsOf(node).getByRole("button", { name: "Slow disk" }).click();
-  await activeFaults.getByText("n3: every sync takes 100 ms longer").waitFor();
+  await activeFaults.getByText(/n3.*100 ms/).waitFor();
+  await page.locator(".node", { has: buttonsOf("n3") }).locator(".marks").getByText("slow disk").waitFor();
   await tile("Median latency").getByText(/percentile: (\d{3} ms|[\d.]+ s)/).waitFor();
   await press("More faults…");
   await inject({ fault: "request", kind: "throttle", table: "trizone-console-load", probability: "0.5" });
-  await page.getByRole("list", { name: "Problems" }).getByText("fault for requests: throttle").waitFor();
+  await activeFaults.getByText(/throttl/).waitFor();
   await tile("Requests").getByText("throttled/s").waitFor();
   await askTest("please expect 2 rules");
+  await fitsNarrowWindow("a throttled cluster");
   await shot("console_faults");
 }
 
@@ -92,7 +105,8 @@ async function loseTheMajority() {
   await buttonsOf("n2").getByRole("button", { name: "Pause" }).click();
   await summary.getByText("1 of 3 nodes up, 0 of 2 routers serving, 0 of 6 partitions have a leader, catalog without a leader").waitFor();
   assert.equal(await summary.getAttribute("data-state"), "bad");
-  await page.getByText("r1 cannot reach a majority").waitFor();
+  await headline.getByText(/^no leader for the catalog and partitions 1, 2, 3, 4, 5, 6/).waitFor();
+  await page.locator("#map").getByText("r1 cannot reach a majority").first().waitFor();
   await tile("Staleness").getByText("unknown").waitFor();
   await tile("Staleness").getByText("n1 and n2 unreachable").waitFor();
   await shot("console_no_majority");
@@ -100,7 +114,7 @@ async function loseTheMajority() {
   await press("Heal all");
   await summary.getByText("3 of 3 nodes up, 2 of 2 routers serving").waitFor(RESTART);
   await page.locator('#summary[data-state="up"]').waitFor();
-  assert.equal(await activeFaults.textContent(), "");
+  assert.deepEqual([await activeFaults.count(), await headline.textContent(), await link(/./).count()], [0, "", 0]);
   await askTest("please expect 0 rules");
   log("lost the majority and got it back");
 }
@@ -113,7 +127,11 @@ async function breakByKeyboard() {
   await page.getByText(/cannot reach n\d/).first().waitFor();
   // Long enough for the followers that are cut off to be behind.
   await page.locator("#map .replica.behind").first().waitFor();
+  await headline.getByText(new RegExp(`^${zone} is cut off.* s left\\)`)).waitFor();
+  assert.ok((await headline.boundingBox()).y < (await summary.boundingBox()).y, "the header starts with what is wrong");
+  await tile("Median latency").getByText(/^peak: median\s.*s, p99\s/).waitFor();
   await shot("console_az_cut_off");
+  await fitsNarrowWindow("a broken cluster");
   await audit("a broken cluster");
   const label = buttonsOf(zone).getByRole("button", { name: "Isolate" });
   assert.ok(await label.evaluate((button) => button === document.activeElement), "the focus stays while everything changes");

@@ -16,7 +16,7 @@ async function seeWhatHappenedBefore() {
   await page.locator(".node").getByText(/^down since [\d: -]+: no connection$/).waitFor();
   await page.getByText("Fault injection is off. To turn it on").waitFor();
   // The requests were made before the page was opened.
-  assert.match(await page.locator(".tile", { has: page.getByRole("heading", { name: "Requests" }) }).locator(".axis").textContent(), /\d\/s$/);
+  assert.match(await page.locator(".tile", { has: page.getByRole("heading", { name: "Requests" }) }).locator(".peaks").textContent(), /^peak: requests\s[\d.,]+\/s/);
 }
 
 async function readTheHeader() {
@@ -24,6 +24,7 @@ async function readTheHeader() {
   for (const text of [/^trigger broken on Music is failing$/, /^import of Absent failed at /, /^region us-west-1 is lost/]) {
     await problems.getByRole("link", { name: text }).waitFor();
   }
+  await page.locator("#headline").getByText("n3 is down").waitFor();
   assert.equal(await page.locator("#top").getAttribute("data-state"), "bad");
 }
 
