@@ -19,6 +19,9 @@ from chaos.faults.membership import REPLACE_AFTER_MS_MAX, AddNode, LoseNode, Rem
 from chaos.faults.regions import KillRegion
 from chaos.faults.registry import class_of
 from chaos.faults.requests import RequestFault
+from chaos.rehearsal import StartingCluster, impossible_faults
+from chaos.targets.local import ROUTERS
+from chaos.targets.roster import members_of
 from local.settings.region_layout import REGIONS_MAX
 from services.interception.rules import Rule
 from testbed.harness.settings import settings_text
@@ -257,8 +260,8 @@ class ScenarioError(InvalidFile):
     """An invalid scenario file."""
 
 
-def load(text: str | bytes, source: str) -> Scenario:
-    """Parse and validate a scenario. `source` names the file in error messages.
+def load(text: str | bytes, source: str, cluster: StartingCluster | None = None) -> Scenario:
+    """Parse and validate a scenario. `source` names the file in error messages. `cluster` defaults to a local one.
 
     Raises ScenarioError with all the problems that were found.
     """
@@ -284,14 +287,15 @@ def load(text: str | bytes, source: str) -> Scenario:
         problems += _relations(document, scenario) + _regions(document, scenario) + _requests(document, scenario)
         if not problems:
             problems = _membership(document, scenario) + _hot_partition(document, scenario)
+            problems = problems or _impossible_faults(document, scenario, cluster)
     if scenario is None or problems:
         raise ScenarioError(source, problems)
     return scenario
 
 
-def load_file(path: Path) -> Scenario:
+def load_file(path: Path, cluster: StartingCluster | None = None) -> Scenario:
     """Read a scenario file. Raises ScenarioError or OSError."""
-    return load(path.read_bytes(), str(path))
+    return load(path.read_bytes(), str(path), cluster)
 
 
 def names() -> list[str]:
@@ -428,8 +432,17 @@ def _hot_partition(document: Document, scenario: Scenario) -> list[Problem]:
     return [Problem(document.line_of(path), path, reason)]
 
 
-def _cluster_settings(given: dict[str, Any]) -> ClusterSettings:
-    return load_settings(settings_text(nodes=3, routers=1, overrides=given, data_folders={}), "settings")
+def _impossible_faults(document: Document, scenario: Scenario, cluster: StartingCluster | None) -> list[Problem]:
+    settings = _cluster_settings(scenario.settings, routers=1 if scenario.workload.regions else ROUTERS)
+    cluster = cluster or StartingCluster(members_of(settings.nodes, settings.routers))
+    may_split = settings.splits.automatic and (scenario.workload.hot or "splits" in scenario.settings)
+    last_partition = None if may_split or cluster.is_running else settings.partitions.count
+    reasons = impossible_faults(scenario.faults, cluster, last_partition)
+    return [Problem(document.line_of(("faults", index)), ("faults", index), text) for index, text in reasons.items()]
+
+
+def _cluster_settings(given: dict[str, Any], routers: int = 1) -> ClusterSettings:
+    return load_settings(settings_text(nodes=3, routers=routers, overrides=given, data_folders={}), "settings")
 
 
 def _wrong_victims(fault: ChaosFault, labels: Sequence[str]) -> list[str]:
@@ -439,8 +452,6 @@ def _wrong_victims(fault: ChaosFault, labels: Sequence[str]) -> list[str]:
         texts = [str(getattr(part, field, None) or "") for field in ("victim", "to")]
         named = [label for label in map(victims.label_in, texts) if label and label not in labels]
         reasons += [f"no earlier fault is named {label!r}" for label in named]
-        if part.hits_nodes and victims.is_router(texts[0]):
-            reasons.append(f"{part.fault} applies only to nodes, but {texts[0]} is a router")
     return reasons
 
 

@@ -26,11 +26,12 @@ from dataclasses import dataclass, field
 from chaos.targets.roster import Member
 from topology.placement.assignment import CATALOG_PARTITION
 
-GRAMMAR = (
-    "a process (n2, r1), an AZ (az-b), `leader of partition 3`, `leader of the catalog`, `follower of partition 3`,"
+ROLES = (
+    "`leader of partition 3`, `leader of the catalog`, `follower of partition 3`,"
     " `any node`, `any router`, `any leader`, `any new voter`, `any az`, `az of ...`, `node in ...`,"
     " `same as NAME` or `other than NAME`"
 )
+GRAMMAR = f"a process (n2, r1), an AZ (az-b), {ROLES}"
 
 
 class NoVictim(Exception):
@@ -154,7 +155,9 @@ def _named(view: ClusterView, match: re.Match[str], rng: random.Random) -> list[
     name = match["name"]
     if name in view.zones:
         return view.in_az(name)
-    view.az_of(name)
+    known = [*(member.name for member in view.members), *view.zones]
+    if name not in (*known, *(member.name for member in view.former)):
+        raise NoVictim(f"unknown process or AZ {name!r}; expected one of {', '.join(known)}, or a role: {ROLES}")
     return [name]
 
 
@@ -189,11 +192,6 @@ def is_valid(text: str) -> bool:
         if match is not None:
             return is_valid(match["rest"]) if rule in (_az_of, _node_in) else True
     return False
-
-
-def is_router(text: str) -> bool:
-    """Whether the victim expression `text` can only match a router."""
-    return re.fullmatch(r"any router|r\d+", text) is not None
 
 
 def label_in(text: str) -> str:

@@ -7,12 +7,13 @@ its AZ and address are kept for logs and reports.
 from __future__ import annotations
 
 import threading
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from chaos.targets.access import access_of
 from local.clients.status_probe import NodeProbe
 from local.status.cluster_status import ClusterStatus, collect
-from topology.settings.cluster import ClusterSettings, NodeSettings
+from topology.settings.cluster import ClusterSettings, NodeSettings, RouterSettings
 from wire import catalog_pb2 as pb
 
 
@@ -21,6 +22,11 @@ class Member:
     name: str
     az: str
     is_router: bool
+
+
+def members_of(nodes: Sequence[NodeSettings], routers: Sequence[RouterSettings]) -> list[Member]:
+    members = [Member(node.id, node.az, False) for node in nodes]
+    return members + [Member(router.id, router.az, True) for router in routers]
 
 
 class Roster:
@@ -45,8 +51,7 @@ class Roster:
     @property
     def members(self) -> list[Member]:
         """The current nodes in join order, followed by the routers."""
-        nodes = [Member(node.id, node.az, False) for node in self.nodes]
-        return nodes + [Member(router.id, router.az, True) for router in self.settings.routers]
+        return members_of(self.nodes, self.settings.routers)
 
     @property
     def former(self) -> list[Member]:

@@ -114,6 +114,49 @@ def test_scenario_error_is_reported_with_its_line_number(old: str, new: str, exp
     assert any(line.startswith(expected) for line in found), found
 
 
+def with_faults(*faults: str) -> str:
+    """A scenario whose faults begin on line 6."""
+    head = "name: mine\nabout: Injects a few faults.\nseconds: 20\nworkload: {probes: {}}\nfaults:\n"
+    return head + "".join(f"  - {{fault: {fault}}}\n" for fault in faults)
+
+
+@pytest.mark.parametrize(
+    ("faults", "reason"),
+    [
+        (["kill, victim: leader, at: 1, for: 1"], "unknown process or AZ 'leader'"),
+        (["kill, victim: az of az-d, at: 1, for: 1"], "unknown process or AZ 'az-d'"),
+        (["cut, victim: n1, to: n9, at: 1, for: 1"], "unknown process or AZ 'n9'"),
+        (["mix, at: 1, for: 1, of: [{fault: kill, victim: n1}, {fault: kill, victim: r4}]"], "unknown process"),
+        (["add_node, at: 5", "kill, victim: n4, at: 1, for: 1"], "unknown process or AZ 'n4'"),
+        (["kill, victim: leader of partition 7, at: 1, for: 1"], "there is no partition 7"),
+        (["split, partition: 7, at: 1"], "there is no partition 7"),
+        (["kill, victim: node in any router, at: 1, for: 1"], "no process currently matches"),
+        (["kill, victim: any new voter, at: 1, for: 1"], "no move currently has a new voter"),
+        (["cut, victim: az-a, to: n1, at: 1, for: 1"], "`to` must name a process other than the victim"),
+        (["cut, victim: r1, to: r2, at: 1, for: 1"], "routers have no links to each other"),
+        (["kill, name: a, victim: n1, at: 9, for: 1", "kill, victim: same as a, at: 1, for: 1"], "no fault named 'a'"),
+        (["split, name: a, partition: 1, at: 1", "kill, victim: same as a, at: 2, for: 1"], "no process currently"),
+        (["kill, name: a, victim: r1, at: 1, for: 1", "stall, victim: same as a, ms: 9, at: 3"], "stall applies only"),
+    ],
+)
+def test_fault_that_can_never_be_injected_is_refused_with_its_line_number(faults: list[str], reason: str) -> None:
+    (problem,) = problems(with_faults(*faults))
+    assert problem.startswith(f"mine.yaml:{5 + len(faults)}: faults[{len(faults) - 1}]: {reason}")
+
+
+@pytest.mark.parametrize(
+    "faults",
+    [
+        ["add_node, at: 1", "kill, victim: n4, at: 5, for: 1"],
+        ["split, partition: 1, at: 1", "kill, victim: leader of partition 7, at: 5, for: 1"],
+        ["cut, victim: any node, to: any node, at: 1, for: 1"],
+        ["cut, victim: leader of partition 1, to: leader of partition 2, at: 1, for: 1"],
+    ],
+)
+def test_fault_that_can_be_injected_in_some_runs_is_accepted(faults: list[str]) -> None:
+    assert len(scenario.load(with_faults(*faults), "mine.yaml").faults) == len(faults)
+
+
 def test_invalid_or_empty_yaml_is_refused() -> None:
     assert problems("name: [")[0].startswith("mine.yaml:")
     assert problems("") == ["mine.yaml:1: expected a mapping of name, about, seconds, workload, faults, expect"]
