@@ -35,6 +35,8 @@ class InjectedFault:
     state: FaultState = field(default_factory=FaultState)
     steps: Steps | None = None
     ended_s: float | None = None
+    # False if the injection failed. Its partial changes are still undone.
+    is_injected: bool = True
 
     @property
     def type_name(self) -> str:
@@ -60,6 +62,8 @@ class Executor:
         # Finished faults that could not be healed.
         self.unhealed: list[InjectedFault] = []
         self.problems: list[str] = []
+        # Why faults tested nothing. Unlike a problem, this does not indicate a defect of the cluster.
+        self.missed: list[str] = []
         self._waited_since_s: float | None = None
         self._victimless_since_s: float | None = None
         # How late the last fault was injected. Later faults are delayed by the same amount, so that a slow restart does
@@ -122,7 +126,8 @@ class Executor:
                 self._running.remove(running)
                 return False
             self._victimless_since_s = None
-            self._report_problem(f"{running.type_name} could not be injected: {error}")
+            running.is_injected = False
+            self._report_problem(f"{running.type_name} could not be injected: {error}", self.missed)
             self._finish(running)
             return True
         self._victimless_since_s = None
@@ -176,12 +181,14 @@ class Executor:
             )
             return
         self.unhealed.remove(running)
+        if not running.is_injected:
+            return
         running.ended_s = self._arena.now_s()
         outcome = "ended" if running.planned.fault.is_permanent else "healed"
         self._arena.emit("heal", f"{running.type_name} {running.state.subject} {outcome}")
         fault = running.planned.fault
         if sum(one.state.has_missed for one in self.done if one.planned.fault is fault) == fault.times:
-            self._report_problem(f"{running.state.subject} matched no request, so it tested nothing")
+            self._report_problem(f"{running.state.subject} matched no request, so it tested nothing", self.missed)
 
     def heal_all(self) -> None:
         """Heal all active faults and retry the unhealed ones, newest first."""
@@ -192,9 +199,10 @@ class Executor:
         for running in reversed(unhealed):
             self._heal(running)
 
-    def _report_problem(self, text: str) -> None:
-        if text not in self.problems:
-            self.problems.append(text)
+    def _report_problem(self, text: str, found: list[str] | None = None) -> None:
+        found = self.problems if found is None else found
+        if text not in found:
+            found.append(text)
         self._arena.emit("error", text)
 
     def spans(self) -> list[FaultSpan]:
@@ -211,4 +219,5 @@ class Executor:
                 label=running.planned.fault.name,
             )
             for running in known
+            if running.is_injected
         ]

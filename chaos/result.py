@@ -26,6 +26,10 @@ STORED_NAMES = {
     "full-disk": "write_failure",
     "slow-disk": "slow_sync",
 }
+# The name of the verdict, and the kind of the requests, of the user's application.
+APPLICATION = "application"
+# The name of the verdict that a run gets if some of its faults were not injected.
+SCHEDULE = "schedule completed"
 # Expectations that a slow machine can miss although nothing is wrong.
 _TIMING = frozenset(
     (
@@ -204,6 +208,46 @@ class Total:
     not_sent: int = 0
 
 
+# What may have happened because a write was retried although it may have been applied.
+RetryRisk = Literal["", "applied twice", "condition failed"]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FailedRequest:
+    """One HTTP request of the application that did not succeed."""
+
+    at_s: float
+    ended_s: float
+    operation: str
+    tables: str
+    outcome: Literal["refused", "unknown", "not sent"]
+    error: str  # an error code, or the reason why there was no response
+    faults: tuple[int, ...]  # indexes in RunResult.faults: the active faults, or else the one that had just healed
+    # `application` means that it sent an identical request soon afterwards, which need not have been a retry.
+    retried_by: Literal["", "sdk", "application"] = ""
+    retried_at_s: float | None = None
+    retry_error: str = ""
+    risk: RetryRisk = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ApplicationRequests:
+    """The application's requests as it saw them. Every retry counts as a request. The lists may be truncated."""
+
+    count: int
+    during_faults: int
+    slowest_during_faults_ms: float
+    failed: int
+    failed_by_faults: int
+    retried_by_sdk: int
+    retried_by_application: int
+    risky: int  # the failed requests that have a `risk`
+    risky_retries: tuple[FailedRequest, ...]
+    other_failures: tuple[FailedRequest, ...]
+    # Sentences about the requests that could not be recorded.
+    unseen: tuple[str, ...] = ()
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Cluster:
     against: str  # local or compose
@@ -217,6 +261,8 @@ class Cluster:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunResult:
     format: int
+    # None if the run had no application.
+    application: ApplicationRequests | None = None
     scenario: str
     about: str
     seed: int
@@ -224,7 +270,7 @@ class RunResult:
     began_at: str  # ISO 8601, UTC
     seconds: float  # how long the load ran
     cluster: Cluster
-    passed: bool  # whether both correctness and timing passed
+    passed: bool  # whether correctness, timing and the application, if any, all passed
     verdicts: tuple[Verdict, ...]
     expectations: tuple[Expectation, ...]
     totals: tuple[Total, ...]
@@ -259,20 +305,34 @@ class RunResult:
 
     @computed_field  # type: ignore[prop-decorator]
     @property
+    def application_verdict(self) -> Literal["passed", "failed", "undecided"] | None:
+        """Whether the application exited with status 0, or None if the run had no application."""
+        own = next((verdict for verdict in self.verdicts if verdict.name == APPLICATION), None)
+        if own is not None and own.decided:
+            return "passed" if own.held else "failed"
+        return "undecided" if own or self.application else None
+
+    @property
+    def cluster_verdicts(self) -> list[Verdict]:
+        return [verdict for verdict in self.verdicts if verdict.name != APPLICATION]
+
+    @computed_field  # type: ignore[prop-decorator]
+    @property
     def correctness(self) -> Literal["passed", "failed", "undecided"]:
         """Whether the cluster behaved correctly, however slowly. Undecided if the run could not show that."""
         # Ignore the missed expectations of an aborted run, which ended before it could meet them.
         is_missed = self.missed("correctness") and not self.broke
-        if is_missed or any(one.decided and not one.held for one in self.verdicts):
+        verdicts = self.cluster_verdicts
+        if is_missed or any(one.decided and not one.held for one in verdicts):
             return "failed"
-        is_complete = self.verdicts and all(one.decided for one in self.verdicts) and not self.broke
+        is_complete = verdicts and all(one.decided for one in verdicts) and not self.broke
         return "passed" if is_complete and not self.missed("effect") else "undecided"
 
     @computed_field  # type: ignore[prop-decorator]
     @property
     def timing(self) -> Literal["passed", "missed", "undecided"]:
-        """Whether the scenario's time limits were met. Undecided if the run ended early."""
-        if self.broke:
+        """Whether the scenario's time limits were met. Undecided if the run ended early or injected no fault."""
+        if self.broke or (not self.faults and any(verdict.name == SCHEDULE for verdict in self.verdicts)):
             return "undecided"
         return "missed" if self.missed("timing") else "passed"
 

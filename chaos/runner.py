@@ -28,7 +28,7 @@ from chaos.load import WorkloadRunner
 from chaos.locks import LockWatch
 from chaos.monitor import Monitor
 from chaos.region_lag import still_behind
-from chaos.result import FORMAT, Cluster, Event, Expectation, FaultSpan, RunResult, Verdict
+from chaos.result import FORMAT, SCHEDULE, Cluster, Event, Expectation, FaultSpan, RunResult, Verdict
 from chaos.saved import ResultNotSaved, RunFolder
 from chaos.scenario import SECONDS_MAX, Scenario
 from chaos.schedule import plan
@@ -126,7 +126,8 @@ class Run:
             self._run_phases()
         except (TargetError, CommandError) as error:
             self._broke = str(error)
-            self._arena.emit("error", self._broke)
+            if self._machine is not None:  # before the load begins, there is no timeline
+                self._arena.emit("error", self._broke)
         except Exception as error:
             # This is a bug in the runner. Keep the history so far, and record the traceback.
             self._broke = f"{type(error).__name__}: {error}\n{traceback.format_exc()}"
@@ -178,6 +179,10 @@ class Run:
             self._arena.emit("note", "the application has exited")
             self._check_schedule_completed()
         self._executor.heal_all()
+        if self._executor.missed:
+            self._verdicts.append(
+                Verdict(name=SCHEDULE, held=False, decided=False, detail="; ".join(self._executor.missed))
+            )
         healed_s = max((span.ended_s for span in self._executor.spans()), default=0.0)
         if self._executor.spans():
             self._await_converged(healed_s)
@@ -210,8 +215,9 @@ class Run:
         traffic.start(self._table)
         self._await(lambda: traffic.has_ended() or traffic.has_begun, f"the {traffic.kind}'s first request")
         if not traffic.has_begun:
-            self._verdicts.append(traffic.verdict())
-            raise TargetError(f"the {traffic.kind} ended without sending a request to $AWS_ENDPOINT_URL")
+            self._verdicts.append(verdict := traffic.verdict())
+            found = ": ".join(verdict.violations) or verdict.detail
+            raise TargetError(f"the {traffic.kind} ended without sending a request to $AWS_ENDPOINT_URL ({found})")
 
     def _await(self, is_done: Callable[[], bool], what: str) -> None:
         self.live.phase = f"waiting for {what}"
@@ -233,7 +239,7 @@ class Run:
         done, planned = len(self._executor.done), sum(fault.times for fault in self._scenario.faults)
         if done < planned:
             detail = f"the application exited early, when {done} of {counted(planned, 'fault')} had ended"
-            self._verdicts.append(Verdict(name="schedule completed", held=False, decided=False, detail=detail))
+            self._executor.missed.append(detail)
 
     def _is_settled(self) -> bool:
         return self._monitor is not None and self._monitor.quiet_s() >= SETTLED_S and not unhealthy_reason(self._target)
@@ -373,6 +379,7 @@ class Run:
         added_samples, added_totals = self._traffic.measurements(zero_s) if self._traffic else ([], [])
         return RunResult(
             format=FORMAT,
+            application=self._traffic.requests(zero_s, spans) if isinstance(self._traffic, Application) else None,
             scenario=self._scenario.name,
             about=self._scenario.about,
             seed=self._seed,
@@ -384,7 +391,7 @@ class Run:
             passed=held and not self._broke,
             verdicts=tuple(self._verdicts),
             expectations=tuple(expectations),
-            totals=(*totals, *added_totals),
+            totals=(*added_totals, *totals),
             errors=dict(self._log.errors),
             faults=tuple(spans),
             gaps=tuple(gaps),
@@ -404,9 +411,16 @@ class Run:
         )
 
     def _expectations(self, seen: expect.Measurements) -> list[Expectation]:
-        """Evaluate the expectations that apply. A run without a fault, for example, has no recovery."""
-        found = expect.evaluate(self._scenario.expect, seen)
-        return [line for line in found if line.name != "converged" or self._has_timed_recovery]
+        """Evaluate the expectations, except for those about faults or a recovery that did not take place."""
+        wanted, labels = self._scenario.expect, self._arena.victims_by_label
+        exits = {label: status for label, status in wanted.node_exits.items() if label in labels}
+        rebuilt = tuple(label for label in wanted.rebuilt if label in labels)
+        applies = {
+            "converged": self._has_timed_recovery,
+            "faults": bool(seen.problems) or not (self._executor.missed or self._broke),
+        }
+        found = expect.evaluate(wanted.model_copy(update={"node_exits": exits, "rebuilt": rebuilt}), seen)
+        return [line for line in found if applies.get(line.name, self._machine is not None)]
 
     def _added_nodes(self) -> dict[str, str]:
         if self._cluster is None:

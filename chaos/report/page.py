@@ -8,9 +8,9 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from chaos.report import figures, regions
+from chaos.report import application, figures, regions
 from chaos.report.titles import error_title, limit_text, title_of
-from chaos.result import STORED_NAMES, FaultSpan, Gap, RunResult
+from chaos.result import APPLICATION, STORED_NAMES, FaultSpan, Gap, RunResult
 from chaos.splits import AROUND_S
 from runtime.plurals import listed
 from testbed.histories.percentiles import percentile
@@ -18,12 +18,18 @@ from testbed.reports.page import draw
 from testbed.reports.timeline import COLORS
 
 EVENTS_SHOWN_MAX = 2000
-HEADLINES = {"passed": "PASSED", "slow": "CORRECT BUT SLOW", "undecided": "UNDECIDED", "failed": "FAILED"}
+HEADLINES = {
+    "passed": "PASSED",
+    "slow": "CORRECT BUT SLOW",
+    "undecided": "UNDECIDED",
+    "failed": "FAILED",
+    "application-failed": "APPLICATION FAILED",
+}
 
 
 def render(result: RunResult) -> str:
     """Return the HTML of the report."""
-    result = replace(result, faults=tuple(map(_with_current_name, result.faults)))
+    result = replace(result, faults=tuple(map(with_current_name, result.faults)))
     charts = {"timeline": figures.timeline(result)} if result.samples or result.leaders else {}
     for name, make in (("staleness", figures.staleness), ("gaps", figures.gaps), ("regions", regions.lag_chart)):
         if (figure := make(result)) is not None:
@@ -35,6 +41,7 @@ def render(result: RunResult) -> str:
         status=status_of(result),
         headline=HEADLINES[status_of(result)],
         summary=summary(result),
+        application=application,
         kind_colors=figures.kind_colors(result.samples),
         gap_colors=figures.kind_colors(result.gaps),
         timeline=figures.timeline_of(result),
@@ -56,15 +63,24 @@ def render(result: RunResult) -> str:
 
 
 def status_of(result: RunResult) -> str:
-    """Return passed, slow (correct, but over a time limit), undecided or failed. An aborted run counts as failed."""
-    if result.broke:
+    """Return a key of HEADLINES. `slow` is correct, but over a time limit. An aborted run counts as failed."""
+    if result.broke or result.correctness == "failed":
         return "failed"
+    if result.application_verdict == "failed":
+        return "application-failed"
     return "slow" if result.correctness == "passed" and result.timing == "missed" else result.correctness
 
 
+def application_summary(result: RunResult) -> tuple[str, str]:
+    """Return the application's verdict and its explanation."""
+    exits = [": ".join(one.violations) or one.detail for one in result.verdicts if one.name == APPLICATION]
+    warnings = application.warnings(result.application) if result.application else []
+    return result.application_verdict or "", "; ".join([*(exits or ["the run ended before it did"]), *warnings])
+
+
 def summary(result: RunResult) -> list[tuple[str, str, str]]:
-    """Return (subject, verdict, explanation) for correctness, for timing and, if overloaded, for the machine."""
-    names = [one.name for one in result.verdicts if not one.held]
+    """Return (subject, verdict, explanation) for the application, correctness, timing and an overloaded machine."""
+    names = [one.name for one in result.cluster_verdicts if not one.held]
     names += [] if result.broke else result.missed("correctness")
     checks = [f"see “{title_of(name)}”" for name in names] + (["the run ended early"] if result.broke else [])
     if result.missed("effect") and not result.broke:
@@ -74,6 +90,8 @@ def summary(result: RunResult) -> list[tuple[str, str, str]]:
         ("correctness", result.correctness, ", ".join(checks)),
         ("timing", result.timing, ", ".join(f"see “{title_of(name)}”" for name in limits)),
     ]
+    if result.application_verdict:
+        lines.insert(0, (APPLICATION, *application_summary(result)))
     if result.machine_load is not None and result.machine_load.overloaded:
         advice = ". Repeat the run on an idle or larger machine before you trust its timing" if limits else ""
         lines.append(("machine", "overloaded", f"{result.machine_load}{advice}"))
@@ -101,7 +119,7 @@ def longest_gap_text(result: RunResult) -> str | None:
     ended_s = gap.began_s + gap.ms / 1000
     faults = [result.faults[other.fault] for other in result.gaps if (other.began_s, other.ms) == (gap.began_s, gap.ms)]
     faults += [fault for fault in result.observed_faults if fault.began_s < ended_s and gap.began_s < fault.ended_s]
-    faults = list(map(_with_current_name, faults))
+    faults = list(map(with_current_name, faults))
     when = [f"{'after' if fault.ended_s < gap.began_s else 'during'} “{fault.name} {fault.victim}”" for fault in faults]
     return (
         f"No {title_of(gap.kind)} probe of partition {gap.partition} succeeded for {gap.ms:,.0f} ms, "
@@ -109,7 +127,7 @@ def longest_gap_text(result: RunResult) -> str | None:
     )
 
 
-def _with_current_name(fault: FaultSpan) -> FaultSpan:
+def with_current_name(fault: FaultSpan) -> FaultSpan:
     return replace(fault, name=next((name for name, old in STORED_NAMES.items() if old == fault.name), fault.name))
 
 

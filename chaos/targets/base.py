@@ -134,6 +134,10 @@ class Target(Protocol):
     def pid(self, name: str) -> int:
         """Return the process id as seen from this process. Raises NotSupported if the process is not visible."""
 
+    @property
+    def data(self) -> Path:
+        """The cluster's data directory, as passed to `--data`. For containers, it does not exist."""
+
     def data_folder(self, node: str) -> Path:
         """Return a node's data directory, which may be modified while the node is stopped. May raise NotSupported."""
 

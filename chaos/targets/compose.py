@@ -377,6 +377,10 @@ class ComposeTarget:
         except (psutil.Error, IndexError) as error:
             raise NotSupported("the container engine's processes are not visible from this process") from error
 
+    @property
+    def data(self) -> Path:
+        return self._folder / "data"
+
     def data_folder(self, node: str) -> Path:
         """Return a node's data directory on the host. Raises NotSupported if the engine's volumes are inaccessible."""
         with _translated():

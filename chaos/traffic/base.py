@@ -9,7 +9,7 @@ from pathlib import Path
 from threading import Event
 
 from chaos.result import Sample, Total, Verdict
-from chaos.targets.local import LocalTarget
+from chaos.targets.base import Target
 
 POLL_INTERVAL_S = 0.1
 
@@ -18,7 +18,7 @@ class Traffic(ABC):
     kind: str  # the kind of its samples
     file: str  # the file that it saves, relative to the run's directory
 
-    def __init__(self, target: LocalTarget, folder: Path) -> None:
+    def __init__(self, target: Target, folder: Path) -> None:
         self._target = target
         self._path = folder / self.file
         self._stopping = Event()

@@ -9,20 +9,25 @@ from functools import partial
 from pathlib import Path
 
 from chaos.faults.background import ArchiveAway
+from chaos.rehearsal import StartingCluster
 from chaos.scenario import SECONDS_MAX, Scenario
 from chaos.targets.base import Target
 from chaos.targets.local import LocalTarget
+from chaos.targets.roster import members_of
 from chaos.traffic.application import Application
 from chaos.traffic.base import Traffic
 from chaos.traffic.load_test import LoadTest, light_plan
+from deploy.project import SETTINGS_FILE
 from local.base.errors import EXIT_USAGE, CommandError, unknown_choice
 from local.base.invocation import TRIZONE, option
 from local.data_dir.folder import ClusterFolder, default_folder
 from local.seed.reading import read_seed
 from local.temporary.command import require_program
 from testbed.load.planning import workload_of
+from topology.settings.cluster import load_settings
 
 TARGETS = ("local", "compose", "running")
+_USE_TEMPORARY = "omit --against running to use a temporary cluster"
 _refusal = partial(CommandError, exit_code=EXIT_USAGE)
 
 
@@ -54,6 +59,18 @@ class Choices:
         text += "".join(option("--tables", path) for path in self.tables)
         return f"{text} -- {shlex.join(self.program)}" if self.program else text
 
+    def starting_cluster(self) -> StartingCluster | None:
+        """Return the processes that a scenario can name, or None for those of a new local cluster."""
+        if self.against == "running":
+            if self.secure or self.keep:
+                raise _refusal("--secure and --keep apply only to a new cluster", hint=_USE_TEMPORARY)
+            settings, removed = self.cluster.settings(), self.cluster.members().removed_nodes
+            return StartingCluster(members_of(settings.nodes, settings.routers), removed, is_running=True)
+        if self.against == "compose":
+            settings = load_settings(SETTINGS_FILE.read_text(encoding="utf-8"), str(SETTINGS_FILE))
+            return StartingCluster(members_of(settings.nodes, settings.routers))
+        return None
+
     def validate(self, scenario: Scenario) -> None:
         if self.against not in TARGETS:
             raise unknown_choice(f"unknown target {self.against!r}", self.against, TARGETS)
@@ -70,9 +87,7 @@ class Choices:
             raise _refusal("--data and --allow-destructive require a running cluster", hint="add --against running")
 
     def _validate_running(self, scenario: Scenario) -> None:
-        hint, workload = "omit --against running to use a temporary cluster", scenario.workload
-        if self.secure or self.keep:
-            raise _refusal("--secure and --keep apply only to a new cluster", hint=hint)
+        hint, workload = _USE_TEMPORARY, scenario.workload
         if workload.regions or workload.encryption or workload.backups:
             raise _refusal("the workloads regions, encryption and backups need a cluster of their own", hint=hint)
         if scenario.expect.node_exits:
@@ -99,9 +114,10 @@ class Choices:
     def traffic(self, scenario: Scenario, target: Target, folder: Path, warn: Callable[[str], None]) -> Traffic | None:
         if not self.program and self.load is None:
             return None
-        if not isinstance(target, LocalTarget):
-            raise _refusal("a command or --load requires local processes", hint="omit --against compose")
-        if self.load is not None:
+        if not isinstance(target, LocalTarget) and (self.tables or self.load is not None):
+            option_name = "--tables" if self.tables else "--load"
+            raise _refusal(f"{option_name} requires local processes", hint="omit --against compose")
+        if isinstance(target, LocalTarget) and self.load is not None:
             workload = workload_of(self.load)
             # The run stops the load after the last fault, but steps need a known duration.
             seconds = scenario.seconds if workload.keys.hot_items_steps else 2 * SECONDS_MAX

@@ -25,6 +25,7 @@ from chaos import result as results
 from chaos import scenario as scenarios
 from chaos.faults.registry import descriptions
 from chaos.injection import FaultServiceClients
+from chaos.rehearsal import StartingCluster
 from chaos.report.page import HEADLINES, status_of, summary
 from chaos.report.titles import error_title
 from chaos.result import RunResult
@@ -38,7 +39,7 @@ from chaos.targets.regions import RegionsTarget
 from chaos.targets.running import RunningTarget
 from chaos.traffic.base import Traffic
 from cli.chaos.choices import TARGETS, Choices
-from cli.chaos.progress import ChaosDisplay, check_table, move_table, show_longest_gap, total_table
+from cli.chaos.progress import ChaosDisplay, check_table, move_table, show_application, show_longest_gap, total_table
 from cli.completion import completer_for
 from cli.console import note, out, say, show
 from cli.options import JsonOption
@@ -54,7 +55,7 @@ from testbed.reports.results import ResultUnreadable
 OPEN_FILES_WANTED = 8192
 REPORTS = Path("chaos-reports")
 SEED_MAX = 1_000_000
-STATUS_COLOURS = {"passed": "green", "failed": "red"}
+STATUS_COLOURS = {"passed": "green", "failed": "red", "application-failed": "red"}
 
 
 app = typer.Typer(
@@ -146,13 +147,13 @@ def run(
     Example: trizone chaos run kill-leader --tables app.yaml -- npm test
     Example: trizone chaos run kill-leader --against running --load ycsb-a
     """
-    scenario = _scenario(what)
     chosen = seed if seed is not None else random.SystemRandom().randrange(SEED_MAX)
     choices = Choices(what, chosen, against, data, allow_destructive, secure, keep, load, tables or (), program or ())
+    scenario = _scenario(what, choices.starting_cluster())
     choices.validate(scenario)
     _require_supported_target(scenario, what, against)
     if program:
-        # Routers keep a request log only with fault injection.
+        # Routers keep a request log only with fault injection. It reveals the requests that bypass the balancer.
         injection = {"fault_injection": {"enabled": True}}
         scenario = scenario.model_copy(update={"settings": scenario.settings | injection})
     moment = datetime.now(UTC).strftime("%Y%m%d-%H%M%S")
@@ -250,6 +251,24 @@ def _show(found: RunResult, folder: Path | None, *, as_json: bool) -> None:
     if as_json:
         typer.echo(results.to_json(found).decode())
         return
+    if found.broke and not found.totals and not found.expectations:
+        # The run never began, so there is nothing to evaluate.
+        show(out, f"[red]aborted[/]: {escape(found.broke)}", soft_wrap=True)
+    else:
+        _show_findings(found)
+    _show_added_nodes(found, say)
+    if folder is not None:
+        say(f"result    {folder / RunFolder.RESULT}")
+        if (folder / RunFolder.REPORT).exists():
+            say(f"report    {folder / RunFolder.REPORT}")
+        if found.traffic_file:
+            say(f"output    {folder / found.traffic_file}")
+    say(f"seed      {found.seed}")
+    say(f"rerun     {found.command}")
+
+
+def _show_findings(found: RunResult) -> None:
+    show_application(found)
     if found.moves:
         show(out, move_table(found))
     show(out, check_table(found))
@@ -263,15 +282,6 @@ def _show(found: RunResult, folder: Path | None, *, as_json: bool) -> None:
     show(out, f"[bold {STATUS_COLOURS.get(status, 'yellow')}]{HEADLINES[status]}[/]")
     for subject, verdict, explanation in summary(found):
         say(f"  {subject:<12} {verdict}{': ' if explanation else ''}{explanation}")
-    _show_added_nodes(found, say)
-    if folder is not None:
-        say(f"result    {folder / RunFolder.RESULT}")
-        if (folder / RunFolder.REPORT).exists():
-            say(f"report    {folder / RunFolder.REPORT}")
-        if found.traffic_file:
-            say(f"output    {folder / found.traffic_file}")
-    say(f"seed      {found.seed}")
-    say(f"rerun     {found.command}")
 
 
 def _show_interrupted(folder: Path, print_line: Callable[[str], None]) -> None:
@@ -288,11 +298,11 @@ def _show_added_nodes(found: RunResult, print_line: Callable[[str], None]) -> No
         print_line(f"added     {nodes} (in {where} cluster)")
 
 
-def _scenario(what: str) -> Scenario:
+def _scenario(what: str, cluster: StartingCluster | None) -> Scenario:
     """Load a built-in scenario by name, or a scenario file by path. Raises CommandError."""
     path = Path(what) if what.endswith((".yaml", ".yml")) or "/" in what else scenarios.FOLDER / f"{what}.yaml"
     try:
-        return scenarios.load_file(path)
+        return scenarios.load_file(path, cluster)
     except FileNotFoundError:
         raise unknown_choice(f"scenario {what!r} not found", what, scenarios.names()) from None
     except OSError as error:

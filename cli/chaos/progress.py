@@ -12,17 +12,20 @@ from rich.text import Text
 
 from chaos.clients.log import CallOutcome, Operation
 from chaos.metrics import KINDS
-from chaos.report.page import longest_gap_text
+from chaos.report import application
+from chaos.report.page import application_summary, longest_gap_text, with_current_name
 from chaos.report.titles import limit_text, title_of
 from chaos.result import Event, RunResult
 from chaos.runner import RunProgress
-from cli.console import say, show
+from chaos.traffic.attempts import LISTED_MAX
+from cli.console import out, say, show
 from local.base.text_tables import FittedTable
 from testbed.histories.percentiles import percentile
 from testbed.reports.timeline import lane_name
 
 WINDOW_S = 2.0
 GAP_EVENTS_SHOWN_MAX = 8
+REQUESTS_SHOWN_MAX = 10
 REFRESHES_PER_S = 4
 COLOURS = {"fault": "red", "heal": "green", "error": "bold red", "process": "yellow", "move": "cyan", "split": "cyan"}
 
@@ -90,10 +93,26 @@ def _recent(operations: list[Operation], since_s: float) -> list[Operation]:
     return found
 
 
+def show_application(result: RunResult) -> None:
+    if result.application is None:
+        return
+    verdict, explanation = application_summary(result)
+    say(f"Your application: {verdict} ({explanation})")
+    say(" ".join(application.sentences(result.application)))
+    faults = list(map(with_current_name, result.faults))
+    for title, rows, left_out in application.tables(result.application, faults, REQUESTS_SHOWN_MAX):
+        table = FittedTable(*application.HEADINGS, title=title, wraps=application.HEADINGS[2:])
+        for row in rows:
+            table.add_row(*map(escape, row))
+        show(out, table)
+        if left_out:
+            say(f"  and {left_out:,} more; the report lists up to {LISTED_MAX}")
+
+
 def check_table(result: RunResult) -> FittedTable:
     title = f"{result.scenario}, seed {result.seed}"
     table = FittedTable("", "check", "found", title=title, wraps=("check", "found"))
-    for verdict in result.verdicts:
+    for verdict in result.cluster_verdicts:
         found = verdict.detail if verdict.held else "\n".join(verdict.violations) or verdict.detail
         mark = _mark(verdict.held, "" if verdict.decided else "undecided")
         table.add_row(mark, title_of(verdict.name), escape(found))

@@ -1,8 +1,7 @@
-"""The options that choose a run's cluster and traffic, and the application's load balancer."""
+"""The options that choose a run's cluster and traffic."""
 
 from __future__ import annotations
 
-import asyncio
 import shlex
 from contextlib import closing
 from pathlib import Path
@@ -11,11 +10,9 @@ from typing import Any
 import pytest
 from refusals import refusal
 
-from chaos.traffic.balancer import balance
 from cli.chaos import commands
 from cli.chaos.choices import Choices
 from testbed.harness.cluster import LocalCluster
-from testbed.harness.settings import HOST
 
 pytestmark = pytest.mark.unit
 
@@ -29,6 +26,7 @@ pytestmark = pytest.mark.unit
         ({"tables": [Path("template.yaml")]}, "requires a command"),
         ({"load": "ycsb-z"}, "not found"),
         ({"load": "ycsb-a", "against": "compose"}, "requires local processes"),
+        ({"program": ["true"], "tables": [Path("t.yaml")], "against": "compose"}, "--tables requires local processes"),
         ({"data": Path("data")}, "require a running cluster"),
         ({"against": "running", "secure": True}, "only to a new cluster"),
     ],
@@ -78,31 +76,19 @@ def test_unsafe_or_ineffective_fault_is_refused(fault: str, message: str, tmp_pa
     assert message in error.message
 
 
+def test_victims_are_checked_against_the_processes_of_the_chosen_cluster(tmp_path: Path) -> None:
+    path = tmp_path / "mine.yaml"
+    head = "name: mine\nabout: Injects one fault.\nseconds: 5\nworkload: {probes: {}}\n"
+    path.write_text(f"{head}faults: [{{fault: kill, victim: r3, at: 1, for: 1}}]")
+    with closing(LocalCluster(tmp_path, routers=1)) as cluster:
+        cluster.resolve()
+        running = refusal(commands.run, str(path), against="running", data=cluster.data)
+    assert "mine.yaml:5: faults[0]: unknown process or AZ 'r3'; expected one of n1, n2, n3, r1, az-a" in running.message
+    assert "expected one of n1, n2, n3, r1, r2, az-a" in refusal(commands.run, str(path), against="compose").message
+
+
 def test_command_to_reproduce_a_run_includes_every_option() -> None:
     flags = {"allow_destructive": True, "secure": False, "keep": False}
     choices = Choices("a", 7, "running", Path("my data"), load=None, tables=[Path("t")], program=["sh", "$x"], **flags)
     expected = "a --seed 7 --against running --data 'my data' --allow-destructive --tables t -- sh '$x'"
     assert shlex.split(choices.command.partition(" chaos run ")[2]) == shlex.split(expected)
-
-
-def test_balancer_spreads_connections_and_skips_a_dead_router() -> None:
-    asyncio.run(connect_through_balancer())
-
-
-async def connect_through_balancer() -> None:
-    def reply_with_port(_reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        writer.write(b"%d" % writer.get_extra_info("sockname")[1])
-        writer.close()
-
-    async def reached_port() -> int:
-        reader, writer = await asyncio.open_connection(*balancer.sockets[0].getsockname())
-        with closing(writer):
-            return int(await reader.read())
-
-    routers = [await asyncio.start_server(reply_with_port, HOST, 0) for _ in range(2)]
-    ports = [router.sockets[0].getsockname()[1] for router in routers]
-    with closing(await balance(HOST, [(HOST, port) for port in ports])) as balancer, closing(routers[1]):
-        assert {await reached_port(), await reached_port()} == set(ports)
-        routers[0].close()
-        assert {await reached_port(), await reached_port()} == {ports[1]}
-    await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})

@@ -119,9 +119,17 @@ def test_other_faults_run_between_the_steps_of_a_long_fault() -> None:
     assert "heal b" in TRACE
 
 
-@pytest.mark.parametrize("fails_in", ["inject", "steps"])
-def test_fault_that_fails_midway_is_healed_and_reported(fails_in: str) -> None:
-    executor = executor_of(scripted("a", for_s=None, fails_in=fails_in, stepwise=fails_in == "steps"))
+def test_fault_that_could_not_be_injected_is_undone_but_not_shown_as_healed() -> None:
+    executor = executor_of(scripted("a", for_s=1.0, fails_in="inject"))
+    executor.run()
+    assert TRACE == ["inject a", "heal a"]
+    assert (executor.problems, executor.spans()) == ([], [])
+    assert executor.missed == ["scripted could not be injected: injection failed midway"]
+    assert [event.kind for event in executor._arena.events] == ["error"]
+
+
+def test_fault_that_fails_midway_is_healed_and_reported() -> None:
+    executor = executor_of(scripted("a", for_s=None, fails_in="steps", stepwise=True))
     executor.run()
     assert TRACE[-1] == "heal a"
     assert len(executor.problems) == 1

@@ -21,9 +21,11 @@ from chaos.report import figures, render
 from chaos.report.page import gap_rows, status_of
 from chaos.result import (
     FORMAT,
+    ApplicationRequests,
     Cluster,
     Event,
     Expectation,
+    FailedRequest,
     FaultSpan,
     Gap,
     LeaderChange,
@@ -305,6 +307,49 @@ def test_banner_shows_the_status_of_the_run(changes: dict[str, Any], status: str
     result = replace(RESULT, **changes)
     assert status_of(result) == status
     assert f"banner {status}" in render(result)
+
+
+UNTOUCHED = ApplicationRequests(
+    count=90,
+    during_faults=0,
+    slowest_during_faults_ms=0,
+    failed=0,
+    failed_by_faults=0,
+    retried_by_sdk=0,
+    retried_by_application=0,
+    risky=0,
+    risky_retries=(),
+    other_failures=(),
+)
+
+
+def printed_and_rendered(result: RunResult, directory: Path) -> list[str]:
+    (directory / "result.json").write_bytes(to_json(result))
+    printed = run_trizone("chaos", "report", directory / "result.json").out
+    return [" ".join(printed.split()), Page((directory / "report.html").read_text()).text]
+
+
+def test_failed_application_comes_first_and_is_not_a_correctness_failure(tmp_path: Path) -> None:
+    lost = FailedRequest(
+        at_s=3.5, ended_s=4, operation="UpdateItem", tables="<b>[/x]\x1b", outcome="unknown", error="lost", faults=(0,)
+    )
+    twice = replace(lost, retried_by="sdk", retried_at_s=4.1, risk="applied twice")
+    requests = replace(
+        UNTOUCHED, failed=30, failed_by_faults=30, risky=1, risky_retries=(twice,), other_failures=(lost,)
+    )
+    verdicts = (Verdict(name="application", held=False, detail="exit status 1"), *RESULT.verdicts)
+    result = replace(RESULT, passed=False, application=requests, verdicts=verdicts)
+    for text in printed_and_rendered(result, tmp_path):
+        assert re.search("APPLICATION FAILED.*application:? failed.*correctness:? passed", text, re.IGNORECASE)
+        assert re.search(r"UpdateItem.*<b>\[/x]\\x1b.*kill n1.*applied twice.* 28 more.*linearizable", text)
+        assert "not tested" not in text
+
+
+def test_report_says_if_no_fault_touched_the_application(tmp_path: Path) -> None:
+    verdicts = (Verdict(name="application", held=True, detail="exit status 0"), *RESULT.verdicts)
+    for text in printed_and_rendered(replace(RESULT, application=UNTOUCHED, verdicts=verdicts), tmp_path):
+        assert "no fault made any of its requests fail" in text
+        assert "None of its requests was in flight during a fault" in text
 
 
 def test_correct_but_slow_run_is_not_reported_as_failed(tmp_path: Path) -> None:

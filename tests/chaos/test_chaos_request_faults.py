@@ -32,7 +32,8 @@ def test_scenario_fails_if_an_injected_fault_matches_no_request(tmp_path: Path) 
     assert done.returncode == 1, done
     result = json.loads(done.stdout)
     (failed,) = [check for check in result["verdicts"] + result["expectations"] if not check["held"]]
-    assert failed["measured"] == "throttle on any operation of misspelled matched no request, so it tested nothing"
+    assert failed["detail"] == "throttle on any operation of misspelled matched no request, so it tested nothing"
+    assert (result["passed"], result["correctness"]) == (False, "undecided")
     errors = str(result["errors"])
     for code in ("TransactionConflictException", "AccessDeniedException", "InternalServerError"):
         assert code in errors

@@ -90,6 +90,8 @@ def test_example_app_with_retries_survives_the_loss_of_an_az(tmp_path: Path) -> 
 def test_example_app_without_retries_fails_when_an_az_is_lost(tmp_path: Path) -> None:
     result = result_of(tmp_path, None, "az-lost-and-back", *TABLES, "--", "env", "AWS_MAX_ATTEMPTS=1", *ORDERS)
     assert "application" in failed_checks(result)
+    assert (result["application_verdict"], result["correctness"]) == ("failed", "undecided")
+    assert result["application"]["failed_by_faults"] > 0
     assert result["faults"]
     assert "botocore." in (tmp_path / result["traffic_file"]).read_text()
     assert "logs/n1.log" in result["logs"]
@@ -123,7 +125,7 @@ def test_chaos_run_can_load_test_an_already_running_cluster(running: tuple[objec
     assert successes(result, "load") > 0
     last_second = max(sample["at_s"] for sample in result["samples"] if sample["kind"] == "load")
     assert last_second + 1 >= result["faults"][-1]["ended_s"]
-    assert any("not compared" in event["text"] for event in result["events"])
+    assert any(verdict["detail"].endswith("compared on n1, n2, n3") for verdict in result["verdicts"])
     assert (tmp_path / result["traffic_file"]).exists()
 
 
@@ -133,7 +135,7 @@ def test_run_fails_if_the_application_exits_before_the_fault_schedule_ends(
     code = f"print('x' * {LOG_BYTES_MAX}, 'end'); {ONE_REQUEST}"
     result = result_of(tmp_path, LONG_FAULTS, *running, "--", sys.executable, "-c", code)
     assert (result["passed"], failed_checks(result)) == (False, ["schedule completed"])
-    assert successes(result, "application") == 1
+    assert successes(result, "application") == result["application"]["count"] == 1
     output = (tmp_path / result["traffic_file"]).read_text()
     assert (len(output), output[-4:]) == (LOG_BYTES_MAX, "end\n")
 
@@ -150,7 +152,9 @@ def test_result_is_printed_if_it_cannot_be_saved(running: tuple[object, ...], tm
         output, errors = process.communicate()
     assert process.returncode == 1
     assert f"cannot save the results in {tmp_path}: Is a directory" in errors
-    assert "without sending a request" in json.loads(output)["broke"]
+    result = json.loads(output)
+    assert "without sending a request" in result["broke"]
+    assert (result["application_verdict"], result["expectations"]) == ("undecided", [])
     assert not list(tmp_path.glob("*.part"))
 
 
