@@ -31,7 +31,7 @@ class Player:
         self.now_ms, self.settings = 0, SETTINGS
         self.nodes: dict[str, Node] = {}
         self.killed: dict[str, MemoryStore] = {}
-        self.cut: set[tuple[str, ...]] = set()
+        self.cut: set[tuple[str, str]] = set()
         self.in_flight: deque[tuple[int, str, str, Message]] = deque()
         # The lines played so far, each followed by its output.
         self.trace: list[str] = []
@@ -131,7 +131,7 @@ class Player:
                     mark_lost_tail(self.killed[name], [GROUP], [GROUP], nonce=self.now_ms)
                     self.killed[name].write_batch()
             case ["cut", name, "from", *peers]:
-                self.cut |= {link for peer in peers for link in permutations((name, peer))}
+                self.cut |= {link for peer in peers for link in permutations((name, peer), 2)}
             case ["heal"]:
                 self.reconnect(self.cut & set(permutations(self.nodes, 2)))
                 self.cut.clear()
@@ -209,7 +209,7 @@ class Player:
                     return listed([f"{name}'s log ends at {end}" for name, end in ends.items()]) or "no node is running"
         return None
 
-    def reconnect(self, links: set[tuple[str, ...]]) -> None:
+    def reconnect(self, links: set[tuple[str, str]]) -> None:
         self.in_flight = deque(sent for sent in self.in_flight if sent[1:3] not in links)
         for name, peer in sorted(links):
             self.nodes[name].replica.peer_connected(peer)
