@@ -54,10 +54,9 @@ def check_service(cluster: Cluster, faulty: list[Machine], serve: Callable[[floa
         world.run_until(world.now + 2 * delay_s)
     world.wait_until_resolved(partial(_missing_link, cluster, faulty), _RECONNECT_BOUND_S * pace, _POLL_S)
     # Seeds have far lower limits than a real node. A partition that sheds load because of them is not down, and a tiny
-    # append window would make the backlog of a slow link last for minutes.
-    is_link_slow = any(map(cluster.network.longest_delay_s, faulty_ids))
-    windows = ReplicationSettings() if is_link_slow else cluster.knobs.replication
-    raise_limits = partial(_set_limits, cluster, max(_WRITES_MIN, cluster.knobs.proposals_in_flight_max), windows)
+    # append window would make the backlog of a leader with slow links last for minutes. Only leaders use the window.
+    slow_ids = set(filter(cluster.network.longest_delay_s, faulty_ids))
+    raise_limits = partial(_set_limits, cluster, max(_WRITES_MIN, cluster.knobs.proposals_in_flight_max), slow_ids)
     raise_limits()
     serve(_FIRST_SERVED_BOUND_S * pace)
     terms: dict[int, set[int]] = defaultdict(set)
@@ -77,15 +76,18 @@ def check_service(cluster: Cluster, faulty: list[Machine], serve: Callable[[floa
         # Opening a replica resets the windows of its node.
         raise_limits()
         serve((_OUTAGE_BOUND_S - _PROBE_INTERVAL_S) * pace)
-    _set_limits(cluster, cluster.knobs.proposals_in_flight_max, cluster.knobs.replication)
+    _set_limits(cluster, cluster.knobs.proposals_in_flight_max, slow_ids=set())
 
 
-def _set_limits(cluster: Cluster, writes_max: int, windows: ReplicationSettings) -> None:
-    """Give every running node this limit on a partition's writes in flight, and the append window of `windows`."""
-    entries, size = windows.append_window_entries, windows.append_window_bytes
-    for host in (machine.process.host for machine in cluster.machines.values() if machine.process is not None):
-        host.memory.operations_max = writes_max
-        for parts in (group.parts for group in host.replicas.groups.values()):
+def _set_limits(cluster: Cluster, writes_max: int, slow_ids: set[str]) -> None:
+    """Limit a partition's writes in flight. `slow_ids` get the default append window, and other nodes the seed's."""
+    for node_id, machine in cluster.machines.items():
+        if machine.process is None:
+            continue
+        windows = ReplicationSettings() if node_id in slow_ids else cluster.knobs.replication
+        entries, size = windows.append_window_entries, windows.append_window_bytes
+        machine.process.host.memory.operations_max = writes_max
+        for parts in (group.parts for group in machine.process.host.replicas.groups.values()):
             parts.use_settings(replace(parts.settings, append_window_entries=entries, append_window_bytes=size))
 
 
