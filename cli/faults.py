@@ -1,4 +1,4 @@
-"""`trizone fault`: inject and clear link, disk, clock and request faults in a running cluster.
+"""`trizone fault`: inject, list and heal faults in a running cluster.
 
 Invariants: every fault except a kill expires automatically (`--for`). A link is cut at both ends, so a restarted node
 stays cut off. If a request to one node fails, the error is printed and the other nodes still get theirs.
@@ -8,30 +8,35 @@ from __future__ import annotations
 
 import inspect
 import json
-import math
 import secrets
-from collections.abc import Callable, Iterable, Iterator
+import signal
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from functools import partial
+from itertools import product
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
-from rich.markup import escape
-from rich.table import Table
 from typer.core import TyperCommand, TyperGroup
 
 from cli.completion import complete_az, complete_node, complete_process
-from cli.console import note, out, say, show
+from cli.console import note, say
 from cli.options import DataOption, JsonOption
-from local.base.errors import CommandError, unknown_name, usage_error
+from local.base.errors import CommandError, InterruptedByUser, unknown_name, usage_error
 from local.base.invocation import TRIZONE
-from local.clients.faults import FaultClient, FaultError
+from local.base.processes import ProcessRecord, ProcessTable, send, wait_for_end
+from local.base.signals import StopRequests
+from local.clients.faults import FaultError
 from local.clients.request_faults import RequestFaults
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
+from local.status.faults import fault_client
+from local.status.inspection import Inspection, inspect_cluster
 from local.status.member_discovery import current_settings
-from runtime.listening import reachable_host
-from topology.base.addresses import join_address
+from local.supervision.healing import Healer
+from runtime.clock import SystemClock
+from runtime.json_type import Json
+from runtime.pauses import Pause, pause_of
 from topology.base.faults import (
     FAULTS,
     Arguments,
@@ -42,8 +47,13 @@ from topology.base.faults import (
     parameter_name,
     request_rule,
 )
-from topology.settings.certificates import operator_certificates
-from topology.settings.cluster import ClusterSettings
+from topology.status.fault_links import Network
+from topology.status.faults import OUTAGES, ActiveFault, outage, request_faults, rule_faults
+from wire.fault_rules import RulesByNode
+from wire.faults_pb2 import ActiveFault as ActiveRule
+
+OUTAGE_WAIT_S = 5.0
+OUTAGE_POLL_S = 0.02
 
 
 class _FaultGroup(TyperGroup):
@@ -70,7 +80,7 @@ class _FaultCommand(TyperCommand):
 fault = typer.Typer(
     cls=_FaultGroup,
     no_args_is_help=True,
-    help="Inject faults (requires `trizone up --fault-injection`).",
+    help="Inject, list and heal faults. Injecting requires `trizone up --fault-injection`.",
     context_settings={"token_normalize_func": lambda option: parameter_name(option).replace("_", "-")},
 )
 _keyword = partial(inspect.Parameter, kind=inspect.Parameter.KEYWORD_ONLY)
@@ -85,48 +95,51 @@ def _usage_errors() -> Iterator[None]:
         raise usage_error(str(error), "see docs/reference/faults.md") from error
 
 
-class _Cluster:
-    """Sends fault rules to the nodes of one data directory."""
+def _inject(folder: ClusterFolder, kind: Fault, values: Arguments) -> None:
+    """Add a fault to the nodes' active rules. Raises InvalidFault, or CommandError if no node accepted it."""
+    settings = current_settings(folder)
+    folder.fault_token()  # Fails if fault injection is off.
+    rule_id = kind.zone_rule_id(values, settings.zones) or secrets.token_hex(4)
+    network = Network({node.id: node.az for node in settings.nodes}, settings.routing_zones)
+    rules = kind.rules(values, network.nodes, network.routers, rule_id)
+    local = {record.name: record for record in ProcessTable(folder.run_path).live(rules)}
+    accepted: dict[str, list[ActiveRule]] = {}
+    failed: list[FaultError] = []
+    for node in (node for node in settings.nodes if node.id in rules):
+        if kind.name == "kill" and node.id in local and pause_of(local[node.id].pid):
+            send(local[node.id], signal.SIGKILL)
+            accepted[node.id] = []
+            continue
+        new = {rule.id for rule in rules[node.id]}
+        with fault_client(folder, node.address) as client:
+            try:
+                accepted[node.id] = [one for one in client.set(rules[node.id], keep=True).faults if one.rule.id in new]
+            except FaultError as error:
+                failed.append(error)
+                note(f"{node.id}: request failed: {error}")
+    if not accepted:
+        raise failed[-1]
+    faults = list(rule_faults(network, accepted))
+    if kind.name in ("kill", *OUTAGES):
+        _await_outage([local[name] for name in accepted if name in local], kind.name, rules)
+        pause = Pause(kind.name, next(iter(rules.values()))[0].ttl_ms) if kind.name in OUTAGES else None
+        faults = [outage("node", name, pause, is_silent=False) for name in accepted]
+    _announce(folder, faults)
 
-    def __init__(self, data: Path) -> None:
-        folder = ClusterFolder(data)
-        self.settings: ClusterSettings = current_settings(folder)
-        self.nodes = {node.id: join_address(reachable_host(node.host), node.port) for node in self.settings.nodes}
-        self._option = folder.option
-        self._token = folder.fault_token()
-        self._certificates = operator_certificates(folder.settings())
 
-    def inject(self, kind: Fault, values: Arguments) -> None:
-        """Add a fault to the nodes' active rules. Raises InvalidFault, or CommandError if no node accepted it."""
-        rule_id = kind.zone_rule_id(values, self.settings.zones) or secrets.token_hex(4)
-        zones = {node.id: node.az for node in self.settings.nodes}
-        rules = kind.rules(values, zones, self.settings.routing_zones, rule_id)
+def _await_outage(records: Sequence[ProcessRecord], kind: str, rules: RulesByNode) -> None:
+    """Wait until the nodes have died or paused, which they do after responding, so that the next command sees it."""
+    # A short pause can be over between two checks.
+    until_s = SystemClock.monotonic() + min(OUTAGE_WAIT_S, *(some[0].ttl_ms / 1000 for some in rules.values()))
+    for record in records:
+        while SystemClock.monotonic() < until_s and record.is_alive and (kind == "kill" or not pause_of(record.pid)):
+            wait_for_end([record], OUTAGE_POLL_S)
 
-        def add(name: str, client: FaultClient) -> None:
-            new = {rule.id for rule in rules[name]}
-            for active in client.set(rules[name], keep=True).faults:
-                if active.rule.machine.kill:
-                    say(f"{name} is killing itself; restart it with: {TRIZONE} start {name}{self._option}")
-                elif active.rule.id in new:
-                    say(f"{name}: {active.text} (expires in {math.ceil(active.ms_left / 1000)} s)")
 
-        self.each(rules, add)
-        if kind.name != "kill":
-            say(f"clear it with: {TRIZONE} fault clear{self._option}")
-
-    def each(self, names: Iterable[str], act: Callable[[str, FaultClient], None]) -> None:
-        """Call `act` for each node. Raises the last error if the call failed for every node."""
-        failed: list[FaultError] = []
-        wanted = list(names)
-        for name in wanted:
-            with FaultClient(self.nodes[name], self._token, self._certificates) as client:
-                try:
-                    act(name, client)
-                except FaultError as error:
-                    failed.append(error)
-                    note(f"{name}: request failed: {error}")
-        if failed and len(failed) == len(wanted):
-            raise failed[-1]
+def _announce(folder: ClusterFolder, faults: Iterable[ActiveFault]) -> None:
+    for one in faults:
+        say(one.line)
+    say(f"clear it with: {folder.command('fault clear')}")
 
 
 def _add_command(kind: Fault) -> None:
@@ -140,7 +153,7 @@ def _add_command(kind: Fault) -> None:
             if kind.victims == "requests":
                 _add_request_rule(ClusterFolder(data), values)
             else:
-                _Cluster(data).inject(kind, values)
+                _inject(ClusterFolder(data), kind, values)
 
     parameters = [_declaration(kind, parameter) for parameter in kind.parameters]
     if kind.victims == "links":
@@ -176,77 +189,85 @@ for _kind in FAULTS:
 def _add_request_rule(folder: ClusterFolder, values: Arguments) -> None:
     with closing(RequestFaults(folder)) as faults:
         rule_id = faults.add(request_rule(values))
-    say(f"{rule_id}: {values['kind']} (expires in {math.ceil(values['for'])} s)")
-    regions, region = folder.regions(), values["region"]
-    for one in [regions[region]] if region in regions else regions.values() or [folder]:
-        say(f"clear it with: {TRIZONE} fault clear{one.option}")
+    rules = {router: response["rules"] for router, response in faults.added.items()}
+    _announce(folder, (one for one in request_faults(rules) if one.id == rule_id))
 
 
-def _on_routers(data: Path, act: Callable[[RequestFaults], object]) -> None:
-    """Call `act` on the routers' request rules. Errors are only printed, so that node faults are still handled."""
-    try:
-        with closing(RequestFaults(ClusterFolder(data))) as faults:
-            act(faults)
-    except CommandError as error:
-        note(f"rules for requests: {error}")
+def _inspect(root: ClusterFolder) -> list[tuple[str, ClusterFolder, Inspection]]:
+    """Query the cluster of each region, which is "" without regions. Raises CommandError if nothing is running."""
+    found = [(region, folder, inspect_cluster(folder)) for region, folder in (root.regions() or {"": root}).items()]
+    if all(seen.status.is_stopped for _, _, seen in found):
+        raise CommandError("the cluster is not running", hint=f"{TRIZONE} up{root.up_option}")
+    return found
+
+
+def _in_region(region: str, text: str) -> str:
+    return f"{region}: {text}" if region else text
 
 
 @fault.command("list")
-def list_faults(
-    data: DataOption = DEFAULT_FOLDER,
-    as_json: JsonOption = False,
-) -> None:
-    """List the active faults and when they expire.
+def list_faults(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> None:
+    """List the active faults, with the time that each has left.
+
+    The list includes processes that are down or paused, request faults, and the delays of replicas, indexes, streams
+    and links between regions.
 
     Example: trizone fault list
     """
-    cluster = _Cluster(data)
-    found: list[dict[str, Any]] = []
-
-    def add(name: str, client: FaultClient) -> None:
-        for active in client.describe().faults:
-            found.append({"node": name, "id": active.rule.id, "fault": active.text, "heals_in_ms": active.ms_left})
-
-    def add_rules(faults: RequestFaults) -> None:
-        for rule in faults.describe():
-            text = f"{rule['text']} ({rule['injections']} injected)"
-            found.append({"node": rule["router"], "id": rule["id"], "fault": text, "heals_in_ms": rule["ms_left"]})
-
-    cluster.each(cluster.nodes, add)
-    _on_routers(data, add_rules)
+    found = _inspect(ClusterFolder(data))
+    faults = [(region, one) for region, _, seen in found for one in seen.report.faults]
+    gaps = [_in_region(region, gap) for region, _, seen in found for gap in seen.report.gaps]
     if as_json:
-        typer.echo(json.dumps(found, indent=2))
-        return
-    table = Table(title="active faults", title_justify="left", header_style="bold")
-    for heading in ("node", "id", "fault", "expires in (s)"):
-        table.add_column(heading, justify="right" if heading.startswith("expires") else "left")
-    for one in found:
-        table.add_row(one["node"], escape(one["id"]), escape(one["fault"]), f"{one['heals_in_ms'] / 1000:.1f}")
-    show(out, table) if table.row_count else say("no active faults")
+        typer.echo(json.dumps([row for region, one in faults for row in _rows(region, one)], indent=2))
+    else:
+        for line in [_in_region(region, one.line) for region, one in faults] or ([] if gaps else ["no active faults"]):
+            say(line)
+    for gap in gaps:
+        note(f"warning: {gap}")
+
+
+def _rows(region: str, found: ActiveFault) -> Iterator[Json]:
+    """Yield a row for each rule of a fault, or one row if it has none."""
+    process = found.processes[0] if found.kind in OUTAGES else ""
+    for node, rule_id, text, ms_left in found.parts or [(process, found.id, found.text, found.ms_left)]:
+        row = {"node": node, "id": rule_id, "fault": text, "heals_in_ms": ms_left}
+        yield row | {"kind": found.kind, "text": found.text} | ({"region": region} if region else {})
 
 
 @fault.command()
 def clear(
     nodes: Annotated[
         list[str] | None,
-        typer.Argument(metavar="[NODE]...", help="Nodes to clear (default: all nodes).", autocompletion=complete_node),
+        typer.Argument(metavar="[NODE]...", help="Heal only these nodes.", autocompletion=complete_node),
     ] = None,
     data: DataOption = DEFAULT_FOLDER,
 ) -> None:
-    """Clear all active faults. Without NODE, this includes the rules for requests.
+    """Heal every fault that `trizone fault list` shows.
+
+    Processes on this machine that are paused or down are resumed or started. The exit code is 1 if a fault remains.
 
     Example: trizone fault clear
     """
-    cluster = _Cluster(data)
-    if unknown := [name for name in nodes or () if name not in cluster.nodes]:
-        raise unknown_name("node", unknown[0], cluster.nodes)
-    healed: list[str] = []
-
-    def heal(name: str, client: FaultClient) -> None:
-        client.clear()
-        healed.append(name)
-
-    cluster.each(nodes or cluster.nodes, heal)
-    if not nodes:
-        _on_routers(data, RequestFaults.clear)
-    say(f"cleared faults on: {', '.join(healed)}")
+    root = ClusterFolder(data)
+    if nodes:
+        root.require_one_cluster()
+    found = _inspect(root)
+    known = [node.id for node in found[0][2].status.nodes]
+    if unknown := [name for name in nodes or () if name not in known]:
+        raise unknown_name("node", unknown[0], known)
+    with StopRequests() as stops:
+        healers = {region: Healer(folder, seen, nodes or (), stops) for region, folder, seen in found}
+        # A link between regions can be healed only while both regions are running.
+        for step, healer in product((Healer.heal_processes, Healer.heal_delays), healers.values()):
+            step(healer)
+            if stops.take():
+                raise InterruptedByUser
+    for region, healer in healers.items():
+        for text in healer.healed():
+            say(_in_region(region, f"healed: {text}"))
+        if healer.cleared:
+            say(_in_region(region, f"cleared faults on: {', '.join(healer.cleared)}"))
+    if failures := [_in_region(region, text) for region, healer in healers.items() for text in healer.failures()]:
+        raise CommandError("\n  ".join(["could not heal everything:", *failures]), hint=root.command("status"))
+    if not any(healer.healed() or healer.cleared for healer in healers.values()):
+        say("no active faults")

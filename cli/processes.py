@@ -14,13 +14,14 @@ from cli.regions.lifecycle import end_region, process_in, start_region
 from cli.tail import follow_file, tail_file
 from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE
-from local.base.processes import ProcessTable, send
+from local.base.processes import ProcessTable
 from local.base.signals import StopRequests
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from local.security.root_key import require_root_key
 from local.status.member_discovery import current_settings
 from local.supervision.supervisor import Supervisor
 from runtime.clock import SystemClock
+from runtime.pauses import resume
 from topology.settings.cluster import ClusterSettings
 
 RebuildOption = Annotated[
@@ -52,7 +53,7 @@ def start(name: NameArgument, data: DataOption = DEFAULT_FOLDER, rebuild: Rebuil
             options = ("--rebuild",)
         if not cluster.start_one(name, *options):
             for record in ProcessTable(folder.run_path).live([name]):
-                send(record, signal.SIGCONT)
+                resume(record.pid)
             say(f"{title} is already running")
         elif rebuild:
             say(f"{title} is being rebuilt from its peers; `{TRIZONE} status{folder.option}` shows the progress")

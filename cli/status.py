@@ -7,7 +7,7 @@ however broken the cluster is.
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, replace
+from dataclasses import asdict
 from typing import Annotated
 
 import typer
@@ -22,10 +22,9 @@ from cli.options import DataOption, JsonOption, NameArgument
 from cli.regions.lifecycle import process_in
 from local.base.errors import EXIT_FAILED, CommandError, unknown_name, usage_error
 from local.base.invocation import TRIZONE
-from local.base.processes import ProcessTable, wait_for_end
 from local.clients.cache_nodes import query_cache_nodes
 from local.clients.console_api import NoResponse
-from local.clients.status_probe import NodeProbe, NodeResponse, RouterResponse, query_cluster, settings_with_all_routers
+from local.clients.status_probe import NodeProbe, query_cluster
 from local.clients.throttling import summary_line, summary_of
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from local.data_dir.member_record import local_nodes
@@ -33,15 +32,16 @@ from local.settings.security import link_rows
 from local.start.one_cluster import running_in
 from local.status.cluster_status import ClusterStatus, collect
 from local.status.encryption import being_encrypted, may_encrypt, query_encryption, summary_lines
+from local.status.inspection import Inspection, inspect_cluster
 from local.status.text import (
     advice_lines,
     cache_lines,
     damage_lines,
     execution_mode_lines,
     family_table,
-    fault_lines,
     history_lines,
     index_lag_table,
+    injection_lines,
     leader_lines,
     loss_lines,
     move_lines,
@@ -56,28 +56,13 @@ from runtime.json_type import Json
 from topology.base.addresses import is_loopback
 from topology.settings.certificates import operator_certificates
 from topology.settings.cluster import ClusterSettings
+from topology.status.faults import DOWN
 from topology.status.problems import hung_disk_problems, link_problems, space_problems
 from topology.status.recovery import recovery_problems
 from topology.status.slow_parts import slow_problems
 from topology.status.waiting import waiting_jobs, waiting_lines
 from wire.http2.client import TLS_ERROR
 from wire.tls import CertificateProblem
-
-Responses = tuple[list[NodeResponse], list[RouterResponse]]
-
-# Longer than a leadership transfer usually takes.
-HAND_OVER_S = 0.2
-
-
-def _collect_status(folder: ClusterFolder, settings: ClusterSettings, responses: Responses) -> ClusterStatus:
-    """Build the status from the processes' responses, and record the current nodes in the data directory."""
-    pids = {record.name: record.pid for record in ProcessTable(folder.run_path).live(settings.zones)}
-    cache_nodes = query_cache_nodes(settings.dax.nodes, folder.cluster_id(), operator_certificates(settings))
-    found = collect(settings, folder.cluster_id(), *responses, pids, cache_nodes)
-    if found.layout is not None:
-        folder.record_layout(found.layout)
-    # The nodes derive the leaders' AZ from the first router in cluster.yaml, even if that router was removed.
-    return replace(found, leaders_az=folder.founding_settings().leaders_az)
 
 
 def _warnings(folder: ClusterFolder, settings: ClusterSettings, found: ClusterStatus) -> dict[str, list[str]]:
@@ -88,11 +73,9 @@ def _warnings(folder: ClusterFolder, settings: ClusterSettings, found: ClusterSt
     return reports | {"access": access_warnings(settings, ready, found.cluster_id)}
 
 
-def _encryption(
-    folder: ClusterFolder, settings: ClusterSettings, responses: Responses
-) -> tuple[Json, list[str], list[str], list[str]]:
+def _encryption(folder: ClusterFolder, seen: Inspection) -> tuple[Json, list[str], list[str], list[str]]:
     """Return the JSON, text lines and warnings about encryption, and the tables that are being encrypted."""
-    nodes, routers = responses
+    settings, nodes, routers = seen.settings, seen.nodes, seen.routers
     if not (may_encrypt(settings, nodes) and any(router.takes_writes for router in routers)):
         return {}, [], [], []
     try:
@@ -117,7 +100,9 @@ def status(
 
     The exit code is 1 if clients cannot write to every partition. Cache nodes do not affect it.
 
-    The output also warns about failed triggers, backups, exports, imports and replication between regions.
+    The output lists the active faults, as `trizone fault list` does.
+
+    It also warns about failed triggers, backups, exports, imports and replication between regions.
 
     It names each background job that waits for a failed node, link or disk.
 
@@ -144,22 +129,18 @@ def _report(root: ClusterFolder, *, as_json: bool) -> bool:
     regions = root.regions()
     documents = {}
     for region, folder in (regions or {"": root}).items():
-        settings = settings_with_all_routers(folder)
-        responses = query_cluster(settings, folder.cluster_id())
-        found = _collect_status(folder, settings, responses)
-        if found.may_be_handing_over:
-            wait_for_end([], HAND_OVER_S)
-            responses = query_cluster(settings, folder.cluster_id())
-            found = _collect_status(folder, settings, responses)
-        encryption, notes, key_warnings, encrypting = _encryption(folder, settings, responses)
+        seen = inspect_cluster(folder, rechecks=True)
+        settings, found, statuses = seen.settings, seen.status, seen.statuses
+        encryption, notes, key_warnings, encrypting = _encryption(folder, seen)
         by_report = _warnings(folder, settings, found)
-        statuses = [response.status for response in responses[0] if response.status is not None]
-        warnings = [line for lines in by_report.values() for line in lines] + key_warnings
+        warnings = [line for lines in by_report.values() for line in lines] + [*key_warnings, *seen.report.gaps]
         warnings += [problem.text for problem in (*space_problems(statuses), *link_problems(statuses))]
         warnings += [problem.text for problem in (*hung_disk_problems(statuses), *slow_problems(statuses))]
         warnings += [problem.text for problem in recovery_problems(statuses, folder.command)]
         advice = advice_lines(found, settings.membership.replace_after_ms, folder.option)
         documents[region] = found.to_json() | {"warnings": warnings, "advice": advice} | encryption
+        faults = [] if found.is_stopped else seen.report.faults
+        documents[region]["active_faults"] = [fault.to_json() for fault in faults]
         waiting = waiting_jobs(found.layout, statuses, encrypting) if found.layout is not None else []
         documents[region]["waiting_jobs"] = [asdict(job) | {"text": job.text} for job in waiting]
         # The warnings already cover the nodes' own tasks, and some delays of encryption.
@@ -178,9 +159,12 @@ def _report(root: ClusterFolder, *, as_json: bool) -> bool:
         if region and not running_in(folder, settings):
             say(f"not running; start it with: {TRIZONE} start {region}{root.option}")
         else:
-            _show_status(
-                folder, settings, found, [*link_lines(settings), *notes, *(f"warning: {line}" for line in warnings)]
-            )
+            texts = {fault.text for fault in faults}
+            notes += [f"warning: {line}" for line in warnings if line not in texts]
+            notes += [f"fault: {fault.line}" for fault in faults]
+            _show_status(folder, settings, found, [*link_lines(settings), *notes])
+            if any(fault.kind != DOWN for fault in faults):
+                say(f"next: {folder.command('fault clear')}")
     if as_json:
         typer.echo(json.dumps({"regions": documents} if regions else documents[""], indent=2))
     return all(document["healthy"] for document in documents.values())
@@ -203,7 +187,7 @@ def _show_status(folder: ClusterFolder, settings: ClusterSettings, found: Cluste
     if any(one.parent for one in found.ranges):
         show(out, family_table(found))
     changes = (move_lines, split_lines)
-    for lines in (execution_mode_lines, leader_lines, *changes, damage_lines, loss_lines, fault_lines, cache_lines):
+    for lines in (execution_mode_lines, leader_lines, *changes, damage_lines, loss_lines, injection_lines, cache_lines):
         for line in lines(found):
             say(line)
     for line in (

@@ -79,11 +79,6 @@ def event_clock(clock: Clock) -> Callable[[], float]:
     return time.time if isinstance(clock, SystemClock | SkewedClock) else clock.monotonic
 
 
-def block_thread(seconds: float) -> None:
-    """Block the thread to imitate swapping or a garbage collection pause. Used only for fault injection."""
-    time.sleep(seconds)
-
-
 class ManualClock:
     """A clock that moves only when `advance` is called, for tests and the simulation."""
 

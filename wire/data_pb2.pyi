@@ -1,4 +1,5 @@
 from wire import catalog_pb2 as _catalog_pb2
+from wire import faults_pb2 as _faults_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
@@ -925,7 +926,7 @@ class CompareReply(_message.Message):
     def __init__(self, node_id: _Optional[str] = ..., cluster_id: _Optional[str] = ..., problem: _Optional[str] = ..., index: _Optional[int] = ..., replica_delay_ms: _Optional[int] = ..., rows: _Optional[_Iterable[_Union[RowDigest, _Mapping]]] = ..., is_last: bool = ..., names: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ...) -> None: ...
 
 class NodeStatus(_message.Message):
-    __slots__ = ("node_id", "az", "cluster_id", "catalog_version", "replicas", "connected_peers", "uptime_s", "pid", "connected_routers", "fault_injection", "faults", "damage", "disk_full", "cluster_level", "program_level", "compiled", "layout", "settings_json", "founders_met", "encryption", "routers", "throttling", "waiting_for_space", "first_directories", "detours", "hung_disk_operation", "has_slow_disk", "diverged", "latencies", "slow_nodes")
+    __slots__ = ("node_id", "az", "cluster_id", "catalog_version", "replicas", "connected_peers", "uptime_s", "pid", "connected_routers", "fault_injection", "faults", "damage", "disk_full", "cluster_level", "program_level", "compiled", "layout", "settings_json", "founders_met", "encryption", "routers", "throttling", "waiting_for_space", "first_directories", "detours", "hung_disk_operation", "has_slow_disk", "diverged", "latencies", "slow_nodes", "active_faults", "delays", "slow_disk_s_left")
     class WaitingForSpaceEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -984,6 +985,9 @@ class NodeStatus(_message.Message):
     DIVERGED_FIELD_NUMBER: _ClassVar[int]
     LATENCIES_FIELD_NUMBER: _ClassVar[int]
     SLOW_NODES_FIELD_NUMBER: _ClassVar[int]
+    ACTIVE_FAULTS_FIELD_NUMBER: _ClassVar[int]
+    DELAYS_FIELD_NUMBER: _ClassVar[int]
+    SLOW_DISK_S_LEFT_FIELD_NUMBER: _ClassVar[int]
     node_id: str
     az: str
     cluster_id: str
@@ -1014,7 +1018,10 @@ class NodeStatus(_message.Message):
     diverged: _containers.MessageMap[int, Divergence]
     latencies: LatencyReport
     slow_nodes: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, node_id: _Optional[str] = ..., az: _Optional[str] = ..., cluster_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[ReplicaStatus, _Mapping]]] = ..., connected_peers: _Optional[_Iterable[str]] = ..., uptime_s: _Optional[float] = ..., pid: _Optional[int] = ..., connected_routers: _Optional[int] = ..., fault_injection: bool = ..., faults: _Optional[_Iterable[str]] = ..., damage: _Optional[str] = ..., disk_full: bool = ..., cluster_level: _Optional[int] = ..., program_level: _Optional[int] = ..., compiled: bool = ..., layout: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ..., settings_json: _Optional[bytes] = ..., founders_met: _Optional[_Iterable[str]] = ..., encryption: _Optional[_Union[NodeEncryption, _Mapping]] = ..., routers: _Optional[_Iterable[_Union[RouterVersion, _Mapping]]] = ..., throttling: _Optional[_Iterable[_Union[_catalog_pb2.Throttling, _Mapping]]] = ..., waiting_for_space: _Optional[_Mapping[str, str]] = ..., first_directories: _Optional[_Mapping[str, int]] = ..., detours: _Optional[_Mapping[str, str]] = ..., hung_disk_operation: _Optional[str] = ..., has_slow_disk: bool = ..., diverged: _Optional[_Mapping[int, Divergence]] = ..., latencies: _Optional[_Union[LatencyReport, _Mapping]] = ..., slow_nodes: _Optional[_Iterable[str]] = ...) -> None: ...
+    active_faults: _containers.RepeatedCompositeFieldContainer[_faults_pb2.ActiveFault]
+    delays: _catalog_pb2.Catalog
+    slow_disk_s_left: int
+    def __init__(self, node_id: _Optional[str] = ..., az: _Optional[str] = ..., cluster_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[ReplicaStatus, _Mapping]]] = ..., connected_peers: _Optional[_Iterable[str]] = ..., uptime_s: _Optional[float] = ..., pid: _Optional[int] = ..., connected_routers: _Optional[int] = ..., fault_injection: bool = ..., faults: _Optional[_Iterable[str]] = ..., damage: _Optional[str] = ..., disk_full: bool = ..., cluster_level: _Optional[int] = ..., program_level: _Optional[int] = ..., compiled: bool = ..., layout: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ..., settings_json: _Optional[bytes] = ..., founders_met: _Optional[_Iterable[str]] = ..., encryption: _Optional[_Union[NodeEncryption, _Mapping]] = ..., routers: _Optional[_Iterable[_Union[RouterVersion, _Mapping]]] = ..., throttling: _Optional[_Iterable[_Union[_catalog_pb2.Throttling, _Mapping]]] = ..., waiting_for_space: _Optional[_Mapping[str, str]] = ..., first_directories: _Optional[_Mapping[str, int]] = ..., detours: _Optional[_Mapping[str, str]] = ..., hung_disk_operation: _Optional[str] = ..., has_slow_disk: bool = ..., diverged: _Optional[_Mapping[int, Divergence]] = ..., latencies: _Optional[_Union[LatencyReport, _Mapping]] = ..., slow_nodes: _Optional[_Iterable[str]] = ..., active_faults: _Optional[_Iterable[_Union[_faults_pb2.ActiveFault, _Mapping]]] = ..., delays: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ..., slow_disk_s_left: _Optional[int] = ...) -> None: ...
 
 class NodeEncryption(_message.Message):
     __slots__ = ("root_key_id", "is_rewriting", "problem")

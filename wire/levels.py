@@ -107,6 +107,8 @@ LATENCIES_LEVEL = 13
 FORWARDED_JOINS_LEVEL = 13
 # A parent's leader asks the other voters whether its child has committed (`index` in CHILD_QUERY and CHILD_FOUND).
 CHILD_COMMITS_LEVEL = 13
+# The status of a node has its fault rules, the injected delays, and the time left of faults and of a slow disk.
+FAULT_LIST_LEVEL = 13
 
 # The level that each CatalogCommand requires. An older catalog replica would ignore an unknown command and diverge.
 # `set_level` requires none, because it is proposed only when every process supports the new level.

@@ -23,6 +23,8 @@ _RESPONSE_BYTES_MAX = 4096
 STOPPING = "is stopping"
 NO_CATALOG = "has no catalog yet, or cannot reach any node"
 OWN_REASONS = (STOPPING, NO_CATALOG)
+# The reason of a router whose check timed out although the nodes respond. Writes may still succeed.
+SLOW_RESPONSES = "gets only slow responses from the nodes"
 _REASONS: dict[type, str] = {TimeoutError: "timed out", ConnectionRefusedError: "no connection"}
 
 

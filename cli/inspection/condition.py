@@ -1,7 +1,7 @@
 """The checks of a cluster's data directory for `trizone doctor`.
 
-Invariants: the checks only read, and never open the store of a running node. A failed check does not prevent the others
-from running.
+Invariants: the checks change no data, and never open the store of a running node. A failed check does not prevent the
+others from running.
 """
 
 from __future__ import annotations
@@ -17,10 +17,13 @@ from local.base.errors import CommandError
 from local.base.invocation import TRIZONE
 from local.base.processes import ProcessTable
 from local.data_dir.folder import ClusterFolder
+from local.status.inspection import inspect_cluster
+from local.status.text import summary, write_problem_lines
 from node.storage.identity import READABLE_FORMATS, STORAGE_FORMAT
 from runtime.plurals import counted
 from topology.settings.cluster import ClusterSettings, NodeSettings, RouterSettings
 from topology.settings.dax import CacheNodeSettings
+from topology.status.faults import OUTAGES
 
 _Member = NodeSettings | RouterSettings | CacheNodeSettings
 
@@ -50,7 +53,7 @@ def check_folder(folder: ClusterFolder) -> Iterator[DoctorFinding]:
     else:
         yield good("lock", "not held; no `trizone up` is running in the foreground")
     if settings is not None:
-        yield pid_finding(folder, settings)
+        yield from _process_findings(folder, settings)
     yield owner_finding(folder.path)
     try:
         removed = folder.members().removed_nodes
@@ -67,8 +70,8 @@ def _problem_from(about: str, error: CommandError) -> DoctorFinding:
     return problem(about, str(error), error.hint or "repair the file, or restore it from a copy of the data directory")
 
 
-def pid_finding(folder: ClusterFolder, settings: ClusterSettings) -> DoctorFinding:
-    """Report the running processes, or those that exited unexpectedly and left a pid file behind."""
+def _process_findings(folder: ClusterFolder, settings: ClusterSettings) -> Iterator[DoctorFinding]:
+    """Report the active faults as `trizone status` does, and processes that exited and left a pid file behind."""
     live = {record.name for record in ProcessTable(folder.run_path).live(settings.zones)}
     ended = [name for name in settings.zones if name not in live and (folder.run_path / f"{name}.pid").exists()]
     if ended:
@@ -76,8 +79,20 @@ def pid_finding(folder: ClusterFolder, settings: ClusterSettings) -> DoctorFindi
             f"find the cause with `{TRIZONE} logs {ended[0]}{folder.option}`,"
             f" then run `{TRIZONE} start {ended[0]}{folder.option}`"
         )
-        return warning("processes", f"exited unexpectedly: {', '.join(ended)}", advice)
-    return good("processes", f"running: {', '.join(sorted(live))}" if live else "none running")
+        yield warning("processes", f"exited unexpectedly: {', '.join(ended)}", advice)
+    try:
+        seen = inspect_cluster(folder, rechecks=True)
+    except CommandError as error:
+        yield warning("processes", f"cannot be checked: {error}", error.hint or folder.commands.status)
+        return
+    faults = [] if seen.status.is_stopped else seen.report.faults
+    if not (ended or any(fault.kind in OUTAGES for fault in faults)):
+        yield good("processes", f"running: {', '.join(sorted(live))}" if live else "none running")
+    if not seen.status.is_stopped:
+        yield from (warning("fault", fault.line, folder.command("fault clear")) for fault in faults)
+        yield from (warning("fault", gap, folder.commands.status) for gap in seen.report.gaps)
+        causes = write_problem_lines(seen.status)
+        yield problem("cluster", causes[0], folder.commands.status) if causes else good("cluster", summary(seen.status))
 
 
 def owner_finding(path: Path) -> DoctorFinding:

@@ -20,10 +20,21 @@ from replication.raft.engine import UnsupportedEngine, check_engine
 
 DISTRIBUTION = "trizone-server"
 LOCK = Path(__file__).parents[2] / "requirements.lock"
-_REINSTALL = (
-    "reinstall with `make clean setup` in the source directory,"
-    " or with `pip install --force-reinstall --constraint requirements.lock`"
-)
+
+
+def reinstall_advice(python: str = "", prefix: Path = Path(sys.prefix)) -> str:
+    """Say how to reinstall the environment at `prefix` with the tool that made it, optionally with another Python."""
+    if (prefix / "uv-receipt.toml").exists():
+        return f"`uv tool upgrade --reinstall{python and f' --python {python}'} {DISTRIBUTION}`"
+    if (prefix / "pipx_metadata.json").exists():
+        return f"`pipx reinstall{python and f' --python {python}'} {DISTRIBUTION}`"
+    # The Makefile leaves this stamp in its virtual environment.
+    if (prefix / ".installed").exists():
+        return f"`make clean setup{python and f' PYTHON={python}'}` in {prefix.parent}"
+    return f"`{python or sys.executable} -m pip install --force-reinstall .` in a clone of Trizone"
+
+
+_REINSTALL = f"reinstall with {reinstall_advice()}"
 
 
 def check_installation() -> Iterator[DoctorFinding]:
@@ -57,12 +68,12 @@ def python_finding(version: tuple[int, ...], optimised: bool) -> DoctorFinding:
     """Check the interpreter that runs this command, which also runs every cluster process that it starts."""
     text = f"Python {'.'.join(map(str, version))} ({sys.executable})"
     if not (3, 11) <= version[:2] < (3, 15):
-        return problem("python", f"{text}: Trizone needs 3.11 to 3.14", "make clean setup PYTHON=/path/to/python3.11")
+        return problem("python", f"{text}: Trizone needs 3.11 to 3.14", reinstall_advice("/path/to/python3.11"))
     if not optimised:
         return warning(
             "python",
             f"{text} was built without profile-guided optimisation, which makes Trizone about a sixth slower",
-            "use the Python of a Linux distribution, Homebrew or python.org: make clean setup PYTHON=/path/to/python3",
+            f"use the Python of a Linux distribution, Homebrew or python.org: {reinstall_advice('/path/to/python3')}",
         )
     return good("python", f"{text}, built with profile-guided optimisation")
 

@@ -42,6 +42,8 @@ class RequestFaults:
     def __init__(self, folder: ClusterFolder) -> None:
         self._status = folder.first_cluster().commands.status
         self._clusters = apis_by_region(folder)
+        # The routers' responses to the last `add`, by router.
+        self.added: dict[str, Json] = {}
 
     def close(self) -> None:
         for cluster in self._clusters.values():
@@ -57,7 +59,7 @@ class RequestFaults:
         rule_id, is_set, problem = f"request-{secrets.token_hex(4)}", False, ""
         for cluster in clusters:
             responses, problem = _send(cluster, {"command": "add", "id": rule_id, "rule": rule})
-            is_set = is_set or bool(responses)
+            is_set, self.added = is_set or bool(responses), responses or self.added
             if responses and not rule.get("lasting"):
                 # Without write access to the data directory, the rule ends only when it is cleared or expires.
                 with suppress(OSError):

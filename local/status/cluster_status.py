@@ -22,6 +22,7 @@ from topology.status.health import ClusterHealth, leader_of, most_current_replic
 from wire import catalog_pb2
 from wire import data_pb2 as pb
 from wire.channels import TIMED_OUT
+from wire.router_health import OWN_REASONS
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,6 +102,10 @@ class RouterRow:
     takes_writes: bool = False
     compiled: bool = False
 
+    @property
+    def responds(self) -> bool:
+        return self.ready or self.reason in OWN_REASONS
+
 
 @dataclass(frozen=True, slots=True)
 class CacheNodeRow:
@@ -163,6 +168,13 @@ class ClusterStatus:
     def healthy(self) -> bool:
         """Whether clients can write to every partition."""
         return self.health.takes_writes
+
+    @property
+    def is_stopped(self) -> bool:
+        """Whether no process of the cluster is running."""
+        responds = any(node.up for node in self.nodes) or any(router.responds for router in self.routers)
+        rows: tuple[NodeRow | RouterRow | CacheNodeRow, ...] = (*self.nodes, *self.routers, *self.cache_nodes)
+        return not responds and all(row.pid is None and row.reason != TIMED_OUT for row in rows)
 
     @property
     def may_be_handing_over(self) -> bool:

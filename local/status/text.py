@@ -17,7 +17,7 @@ from topology.status import node_progress
 from topology.status.health import describe_partitions
 from topology.status.recovery import loss_time
 from wire.channels import TIMED_OUT
-from wire.router_health import OWN_REASONS
+from wire.router_health import SLOW_RESPONSES
 
 HISTORY_WARNING_PERCENT = 80
 
@@ -67,11 +67,7 @@ def _node_state(node: NodeRow) -> str:
 
 def _state(router: RouterRow) -> str:
     """Describe a router's problem in words that follow its name."""
-    return (
-        router.reason
-        if router.ready or router.reason in OWN_REASONS
-        else f"is {unresponsive_state(router.reason)}: {router.reason}"
-    )
+    return router.reason if router.responds else f"is {unresponsive_state(router.reason)}: {router.reason}"
 
 
 def partition_table(status: ClusterStatus) -> FittedTable:
@@ -213,13 +209,10 @@ def advice_lines(status: ClusterStatus, replace_after_ms: int, option: str) -> l
     return node_progress.advice(status.layout, responding, replace_after_ms, lambda words: f"{TRIZONE} {words}{option}")
 
 
-def fault_lines(status: ClusterStatus) -> list[str]:
-    """Return a warning if fault injection is enabled, and a line for each active fault."""
+def injection_lines(status: ClusterStatus) -> list[str]:
+    """Return a warning if fault injection is enabled."""
     able = [node.id for node in status.nodes if node.fault_injection]
-    if not able:
-        return []
-    faults = [f"fault on {node.id}: {text}" for node in status.nodes for text in node.faults]
-    return [f"warning: fault injection is on in {', '.join(able)}", *faults]
+    return [f"warning: fault injection is on in {', '.join(able)}"] if able else []
 
 
 def history_lines(status: ClusterStatus, when_full: str) -> list[str]:
@@ -249,11 +242,11 @@ def history_lines(status: ClusterStatus, when_full: str) -> list[str]:
 def next_lines(status: ClusterStatus, local: Collection[str], option: str, up_option: str) -> list[str]:
     """Suggest commands that start the `local` processes that are down. The options select the cluster."""
     silent: list[NodeRow | RouterRow | CacheNodeRow] = [node for node in status.nodes if not node.up]
-    silent += [router for router in status.routers if not router.ready and router.reason not in OWN_REASONS]
+    silent += [router for router in status.routers if not router.responds]
     silent += [node for node in status.cache_nodes if not node.up]
     # A process that has a pid or times out is paused or busy, so starting it would do nothing.
     down = [one.id for one in silent if one.pid is None and one.reason != TIMED_OUT]
-    if len(down) == len(status.nodes) + len(status.routers) + len(status.cache_nodes):
+    if status.is_stopped:
         return [f"next: {TRIZONE} up{up_option}"]
     retired = {node.id for node in status.nodes if node.retired}
     return [f"next: {TRIZONE} start {name}{option}" for name in down if name in local and name not in retired]
@@ -268,7 +261,9 @@ def write_problem_lines(status: ClusterStatus) -> list[str]:
         return ["clients cannot write: no partition has a leader"]
     if leaderless:
         return [f"clients cannot write to some partitions: no leader for {describe_partitions(leaderless)}"]
-    return [f"clients cannot write: {listed([f'{router.id} {_state(router)}' for router in status.routers])}"]
+    is_slow = any(router.reason == SLOW_RESPONSES for router in status.routers)
+    effect = "writes are slow, and may time out" if is_slow else "clients cannot write"
+    return [f"{effect}: {listed([f'{router.id} {_state(router)}' for router in status.routers])}"]
 
 
 def summary(status: ClusterStatus) -> str:

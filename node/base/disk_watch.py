@@ -52,7 +52,11 @@ class DiskWatch:
 
     def is_slow(self, now: float) -> bool:
         """Whether an operation is overdue, or the disk has stalled repeatedly, the last time within SLOW_FOR_S."""
-        return self.is_overdue or (self._is_recurring and now < self._overdue_at + SLOW_FOR_S)
+        return self.is_overdue or now < self.slow_until
+
+    @property
+    def slow_until(self) -> float:
+        return self._overdue_at + SLOW_FOR_S if self._is_recurring else -math.inf
 
     def started(self, now: float) -> int:
         """Start timing an operation, and return its number."""

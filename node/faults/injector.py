@@ -12,11 +12,12 @@ from collections.abc import Callable, Iterable
 
 from node.faults.links import FaultyLinks
 from node.faults.plan import PAUSE_MS_MAX, STALL_MS_MAX, FaultPlan, describe
-from node.faults.process import FileSizeLimit, kill_process, pause_process
+from node.faults.process import FileSizeLimit, kill_process
 from node.faults.store import FaultyStore
 from replication.ports import Store
-from runtime.clock import Clock, SkewedClock, SystemClock, block_thread
+from runtime.clock import Clock, SkewedClock, SystemClock
 from runtime.logs import get_logger
+from runtime.pauses import pause_process, stall_thread
 from wire import faults_pb2 as pb
 
 log = get_logger()
@@ -34,7 +35,7 @@ class FaultInjector:
         store: Store,
         randomness: random.Random,
         *,
-        stall: Callable[[float], None] = block_thread,
+        stall: Callable[[float], None] = stall_thread,
         pause: Callable[[float], None] = pause_process,
         kill: Callable[[], None] = kill_process,
     ) -> None:
@@ -60,7 +61,7 @@ class FaultInjector:
         self._schedule_actions([rule.machine for rule in new if rule.HasField("machine")])
 
     def _schedule_actions(self, faults: list[pb.MachineFault]) -> None:
-        """Schedule kills, pauses and stalls. The total durations are capped, because neither can be ended early."""
+        """Schedule kills, pauses and stalls. Their total durations are capped, because no call can end them."""
         stall_ms = min(sum(fault.stall_ms for fault in faults), STALL_MS_MAX)
         pause_ms = min(sum(fault.pause_ms for fault in faults), PAUSE_MS_MAX)
         if any(fault.kill for fault in faults):

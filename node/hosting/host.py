@@ -368,6 +368,10 @@ class NodeHost:
         now = self._monotonic()
         return self._turns.syncs.watch.is_slow(now) or self.disk_reads.watch.is_slow(now)
 
+    @property
+    def slow_disk_s_left(self) -> float:
+        return max(0.0, max(self._turns.syncs.watch.slow_until, self.disk_reads.watch.slow_until) - self._monotonic())
+
     # ------------------------------------------------------------------ the catalog
     @property
     def catalog(self) -> catalog_pb2.Catalog | None:

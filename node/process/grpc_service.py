@@ -6,7 +6,7 @@ Invariant: frames carry batches of operations and responses, and no coroutine wa
 from __future__ import annotations
 
 import asyncio
-import heapq
+import math
 import os
 from collections.abc import AsyncIterator, Callable, Mapping
 from functools import partial
@@ -20,11 +20,11 @@ from node.background.tables import TableDaemon
 from node.faults.injector import FaultInjector
 from node.hosting.host import NodeHost
 from node.hosting.own_entries import commit_own
-from node.machine.history import History
 from node.membership.joining import OpenChannel
 from node.membership.service import MembershipService
 from node.monitoring import raft_report, transaction_report
 from node.monitoring.comparison import ComparisonService
+from node.monitoring.stream_report import largest_streams, recent_reads
 from node.sessions.router import QUEUED_BYTES_MAX, RouterSession, has_content
 from node.splitting.service import SplitService
 from node.storage.replica_sizes import Size
@@ -32,17 +32,17 @@ from runtime import compiled
 from runtime.clock import Clock, event_clock
 from runtime.logs import get_logger
 from runtime.pacing import Pacer
-from topology.catalog.streams import arn_of
+from topology.base.tunables import delays_of
 from topology.placement import moves
 from topology.placement.assignment import CATALOG_PARTITION
 from topology.placement.nodes import layout_of
-from topology.status.stream_readers import READ_STREAMS_MAX, READS_REMEMBERED_S
 from wire import catalog_pb2, data_pb2, log_pb2, services
 from wire.http2 import direct
 from wire.http2.stream import Stream
 from wire.http2.unary import UnaryChannel
 from wire.levels import (
     DISK_WAITS_LEVEL,
+    FAULT_LIST_LEVEL,
     HUNG_DISKS_LEVEL,
     LEVEL,
     is_command_allowed,
@@ -51,8 +51,6 @@ from wire.levels import (
 )
 
 log = get_logger()
-# The most streams that the status lists for one replica.
-STREAMS_SHOWN_MAX = 50
 
 
 class NodeService:
@@ -286,10 +284,18 @@ class NodeService:
         for session in host.sessions:
             status.routers.add(router_id=session.router_id, catalog_version=session.catalog_version)
         host.latency_watch.describe(status, host.sessions)
+        if host.level >= FAULT_LIST_LEVEL and host.catalog is not None:
+            status.active_faults.extend(self._faults.describe().faults if self._faults is not None else ())
+            status.delays.CopyFrom(delays_of(host.catalog))
+            status.slow_disk_s_left = math.ceil(host.slow_disk_s_left)
         # A router's newest stream is its current one.
         detours = {session.router_id: session.via for session in host.sessions if not session.is_outdated}
         status.detours.update({name: via for name, via in (detours | self._tables.detours.via).items() if via})
-        catalog = host.catalog
+        self._add_replicas(status)
+        return status
+
+    def _add_replicas(self, status: data_pb2.NodeStatus) -> None:
+        host, catalog = self._host, self._host.catalog
         streams = {stream.stream_id: stream for stream in catalog.streams} if catalog is not None else {}
         for group_id, partition in host.replicas.items():
             group = host.group(group_id).status()
@@ -313,15 +319,14 @@ class NodeService:
                 missing_since_ms=host.group(group_id).journal.missing_since_ms,
                 history_bytes=partition.state.history.size_bytes,
                 history_bytes_max=host.replicas.history_bytes_max,
-                stream_bytes=_largest_streams(partition.state.history, streams),
-                stream_read_ago_ms=_recent_reads(partition.state.history, streams, self._clock.monotonic()),
+                stream_bytes=largest_streams(partition.state.history, streams),
+                stream_read_ago_ms=recent_reads(partition.state.history, streams, self._clock.monotonic()),
                 copies=self._copies(group_id),
                 written_index=partition.state.written_index,
                 disagrees_with=sorted(partition.group.checks.disagreeing),
                 awaits_catalog=partition.awaits_catalog,
             )
         self._tables.split_watch.describe(status.replicas)
-        return status
 
     def _copies(self, group_id: int) -> list[data_pb2.CopyProgress]:
         sending = self._host.group(group_id).snapshot_progress()
@@ -482,17 +487,3 @@ async def transfer_all(
         await asyncio.sleep(_STEP_S)
     still = sorted(set(groups) & set(host.led_groups()))
     return data_pb2.TransferReply(transferred=len(groups) - len(still), still_leading=still)
-
-
-def _largest_streams(history: History, known: dict[int, catalog_pb2.Stream]) -> dict[str, int]:
-    largest = heapq.nlargest(STREAMS_SHOWN_MAX, history.streams.values(), key=lambda stream: stream.size_bytes)
-    return {arn_of(known[stream.stream_id]): stream.size_bytes for stream in largest if stream.stream_id in known}
-
-
-def _recent_reads(history: History, known: dict[int, catalog_pb2.Stream], now_s: float) -> dict[str, int]:
-    ago_s = {
-        stream_id: max(0.0, now_s - stream.read_at_s)
-        for stream_id, stream in history.streams.items()
-        if stream.read_at_s is not None and now_s - stream.read_at_s < READS_REMEMBERED_S and stream_id in known
-    }
-    return {arn_of(known[one]): round(1000 * ago_s[one]) for one in heapq.nsmallest(READ_STREAMS_MAX, ago_s)}

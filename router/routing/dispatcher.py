@@ -85,6 +85,7 @@ class Dispatcher:
         self._discovery = Discovery(node_sources, self._nodes, cluster_id) if node_sources is not None else None
         self._detours = None if node_sources is None else self._create_detours(node_sources)
         self._ids = count(1)
+        self._responded_s: dict[str, float] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._timer_due_s = self._now_s()
         self._is_idle = False
@@ -282,6 +283,9 @@ class Dispatcher:
         """Return the deadline for an operation with a custom timeout."""
         return self._now_s() + delay_ms / 1000
 
+    def has_responded(self, node_id: str, within_ms: int) -> bool:
+        return node_id in self._responded_s and self._now_s() - self._responded_s[node_id] < within_ms / 1000
+
     def call_later(self, delay_ms: int, callback: Callable[[], None]) -> None:
         self._loop.call_later(delay_ms / 1000, callback)
 
@@ -291,6 +295,7 @@ class Dispatcher:
         self.state.node_up(node_id, self._now_s(), hybrid_time)
 
     def link_down(self, node_id: str) -> None:
+        self._responded_s.pop(node_id, None)
         self._latencies.forget(node_id)
         self.state.node_down(node_id, self._now_s())
 
@@ -302,6 +307,7 @@ class Dispatcher:
         # A node that only responds to pings is still silent for the operations that wait for it.
         if not has_pong or frame.results or frame.leaders or frame.HasField("catalog"):
             self.state.node_responded(node_id, now_s, frame.hybrid_time)
+            self._responded_s[node_id] = now_s
         # Apply the catalog and the hints first, so that rejected operations are rerouted with the latest information.
         if frame.HasField("catalog"):
             self.catalog_received(frame.catalog)

@@ -16,6 +16,7 @@ from router.routing.pending import Failure, Pending
 from topology.placement.assignment import CATALOG_PARTITION
 from topology.status.health import describe_partitions
 from wire import data_pb2
+from wire.router_health import SLOW_RESPONSES
 
 ReasonCallback = Callable[[str], None]
 
@@ -25,24 +26,26 @@ class CheckPort(Protocol):
 
     def deadline_in_s(self, delay_ms: int) -> float: ...
 
+    def has_responded(self, node_id: str, within_ms: int) -> bool: ...
+
 
 class _ProbeRead(Pending):
     """A strong read of a key that no table has."""
 
     __slots__ = ("_ended",)
 
-    def __init__(self, partition: int, deadline_s: float, ended: Callable[[int, bool], None]) -> None:
+    def __init__(self, partition: int, deadline_s: float, ended: Callable[[Pending, bool], None]) -> None:
         super().__init__(data_pb2.GET_STRONG, partition)
         self.deadline_s = deadline_s
         self._ended = ended
 
     def complete(self, result: data_pb2.Result) -> None:
         del result
-        self._ended(self.partition, True)
+        self._ended(self, True)
 
     def give_up(self, failure: Failure) -> None:
         # A full queue only indicates load. Reporting it as a failure would let health checks kill a busy router.
-        self._ended(self.partition, failure is Failure.OVERLOADED)
+        self._ended(self, failure is Failure.OVERLOADED)
 
 
 class WriteCheck:
@@ -54,6 +57,7 @@ class WriteCheck:
         self._probed: Sequence[int] = ()
         self._remaining = 0
         self._unreachable: list[int] = []
+        self._is_slow = False
 
     def run(self, callback: ReasonCallback) -> None:
         """Call back with the reason why writes would fail, or with "" if every partition accepts them."""
@@ -66,20 +70,23 @@ class WriteCheck:
             self._begin(sorted({CATALOG_PARTITION, *partitions}))
 
     def _begin(self, partitions: Sequence[int]) -> None:
-        self._probed, self._unreachable = partitions, []
+        self._probed, self._unreachable, self._is_slow = partitions, [], False
         # Set the count up front, because a probe may end before the next one is submitted.
         self._remaining = len(partitions)
         deadline_s = self._port.deadline_in_s(limits.WRITE_CHECK_MS)
         for partition in partitions:
             self._port.submit(_ProbeRead(partition, deadline_s, self._ended))
 
-    def _ended(self, partition: int, is_reached: bool) -> None:
-        if not is_reached:
-            self._unreachable.append(partition)
+    def _ended(self, probe: Pending, is_reached: bool) -> None:
+        # A leader without a majority would have refused the probe by now, unless the probe is still in a queue.
+        if not is_reached and probe.attempts == 1 and self._port.has_responded(probe.node, limits.WRITE_CHECK_MS // 2):
+            self._is_slow = True
+        elif not is_reached:
+            self._unreachable.append(probe.partition)
         self._remaining -= 1
         if not self._remaining:
             waiting, self._waiting = self._waiting, []
-            reason = reason_of(self._unreachable, self._probed)
+            reason = reason_of(self._unreachable, self._probed) or (SLOW_RESPONSES if self._is_slow else "")
             for callback in waiting:
                 callback(reason)
 

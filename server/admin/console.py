@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import math
 import secrets
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Collection, Generator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
@@ -35,7 +35,9 @@ from server.admin.app import Application
 from server.admin.backups import BackupBridge
 from server.admin.calls import LoopCalls
 from server.admin.dax import DaxBridge
+from server.admin.delays import DelayBridge
 from server.admin.encryption import EncryptionBridge
+from server.admin.fault_list import FaultList
 from server.admin.faults import apply_fault, require_fault_token
 from server.admin.keys import KeysBridge
 from server.admin.load import Load, prepare_table
@@ -145,12 +147,15 @@ class RouterConsole:
         self.throttling = ThrottlingBridge(
             core.cluster, wait_s, self.own_region, lambda: self._context.targets().addresses
         )
-        checks = checks_of(core.cluster, mappings)
-        checks |= {"dax": self.dax.problems, "requests": self.request_faults.problems}
+        checks = checks_of(core.cluster, mappings) | {"dax": self.dax.problems}
         problems = ProblemReader(checks, asyncio.get_running_loop())
+        faults = FaultList(settings, identity.router_id, identity.folder, credentials, self.request_faults, self.dax)
+        self._delays = DelayBridge(core.cluster, wait_s)
         self._load = load = Load(request_log or operations, core.counts, self.own_region, self._clock)
         self._restarter = Restarter(identity.folder)
-        snapshots = ClusterSnapshots(self._context, problems, load, self.cluster_id, self._process_id, self._clock)
+        snapshots = ClusterSnapshots(
+            self._context, problems, faults, load, self.cluster_id, self._process_id, self._clock
+        )
         self._feed = Feed(snapshots, self._clock)
         self._backups = BackupBridge(core.cluster, wait_s)
         self._encryption = EncryptionBridge(core.cluster, wait_s + ROTATE_MARGIN_S)
@@ -257,7 +262,7 @@ class RouterConsole:
         targets, layout, action = self._context.targets(), self._context.layout, request.get("action")
         heal = partial(apply_fault, {"action": "heal"}, targets, token, self.certificates)
         if action == "heal-all" and not self._fault_token:
-            return heal()
+            return heal() | {self._context.router_id: "it has no fault token, so only the nodes' rules were cleared"}
         if action not in ("restart", "heal-all"):
             return apply_fault(request, targets, token, self.certificates)
         require_fault_token({"token": token}, self._fault_token)
@@ -266,13 +271,23 @@ class RouterConsole:
             if (node := str(request.get("target"))) not in members:
                 raise InvalidFault(f"node {node!r} does not exist in this cluster")
             return {node: self._restart(node)}
-        done, states = heal(), node_states(layout)
-        if silent := [node for node in members if done[node] and states.get(node) not in ("drained", "leaving")]:
+        states = node_states(layout)
+        needed = {node for node in members if states.get(node) not in ("drained", "leaving")}
+        done = self._heal_processes(heal, needed)
+        done |= self._heal_processes(
+            partial(self._command_routers, {"command": "clear", "token": token}), targets.routers
+        )
+        return done | {name: self._restart(name) for name in self.dax.absent_now()} | self._delays.heal()
+
+    def _heal_processes(self, clear: Callable[[], dict[str, str]], needed: Collection[str]) -> dict[str, str]:
+        """Clear the rules of processes, and restart or resume the `needed` ones that do not respond."""
+        done = clear()
+        if silent := [name for name, why in done.items() if why and name in needed]:
             with ThreadPoolExecutor() as pool:
                 errors = dict(zip(silent, pool.map(self._restart, silent), strict=True))
-            # A node that was paused still has its rules.
-            done = {node: why and (errors.get(node) or why) for node, why in heal().items()}
-        return done | self._command_routers({"command": "clear", "token": token})
+            # A process that was paused still has its rules.
+            done = {name: why and (errors.get(name) or why) for name, why in clear().items()}
+        return done
 
     def _restart(self, node: str) -> str:
         return self._context.restart_obstacle(node) or self._restarter.start(node)

@@ -13,7 +13,7 @@ import orjson
 from dax.control.endpoint import control_of
 from dax.control.group_api import set_ttls, use_default_group
 from dax.control.nodes import RELOAD_TIMEOUT_S, CacheNodes, FlushFailed
-from dax.control.report import CACHING, dax_problems, dax_report
+from dax.control.report import CACHING, DOWN, dax_problems, dax_report
 from runtime.json_type import Json
 from runtime.logs import get_logger
 from server.admin.loop_bridge import LoopBridge
@@ -35,6 +35,8 @@ class DaxBridge(LoopBridge):
         super().__init__(cluster, wait_s + RELOAD_TIMEOUT_S)
         self._nodes = CacheNodes(cluster.settings.dax, cluster.cluster_id, cluster.certificates)
         self._control = control_of(cluster, self._nodes)
+        # Why each cache node did not respond to the last check. The dictionary is replaced as a whole.
+        self.absent: dict[str, str] = {}
         self._starting_until_s = cluster.clock.monotonic() + START_UP_S
 
     def report(self) -> bytes:
@@ -69,7 +71,13 @@ class DaxBridge(LoopBridge):
         report = dax_report(self._cluster.settings, await self._control.status())
         if all(node["state"] == CACHING for node in report["nodes"]):
             self._starting_until_s = 0.0
-        return [] if self._cluster.clock.monotonic() < self._starting_until_s else list(dax_problems(report))
+        if self._cluster.clock.monotonic() < self._starting_until_s:
+            return []
+        self.absent = {node["id"]: node["reason"] for node in report["nodes"] if node["state"] == DOWN}
+        return list(dax_problems(report))
+
+    def absent_now(self) -> list[str]:
+        return [name for name, reply in self._nodes.status().items() if isinstance(reply, str)]
 
     def _require_dax(self) -> None:
         if not self._cluster.settings.dax.nodes:

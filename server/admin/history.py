@@ -5,7 +5,6 @@ The history is recorded even while no page is open. It is bounded and kept in me
 
 from __future__ import annotations
 
-import re
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -17,6 +16,7 @@ from server.admin.cluster_view import UP
 from topology.base.ring import PARTITIONS_MAX
 from topology.placement.partition_tree import CAUSES, REASONS
 from topology.status import node_progress
+from topology.status.faults import REQUEST, ActiveFault
 from topology.status.health import describe_partitions
 from topology.status.problems import Problem
 from wire.catalog_pb2 import Catalog
@@ -45,6 +45,8 @@ class Observation:
     problems: Mapping[str, Problem] = field(default_factory=dict)
     # The newest catalog seen so far. It is empty until a node reports one.
     layout: Catalog = field(default_factory=Catalog)
+    # The active faults, except for processes that do not respond.
+    faults: Sequence[ActiveFault] = ()
 
 
 class Change(NamedTuple):
@@ -115,7 +117,7 @@ class History:
 def _changes(before: Observation | None, now: Observation) -> Iterator[Change]:
     if before is None:
         # Compare the first observation with a healthy cluster, so that existing problems are reported.
-        healthy = [node | {"state": UP, "faults": []} for node in now.nodes]
+        healthy = [node | {"state": UP} for node in now.nodes]
         before = Observation(now.at_ms, healthy, now.partitions, now.traffic)
     yield from _node_changes(before, now)
     if now.layout.version != before.layout.version:
@@ -196,30 +198,12 @@ def _splits(before: Catalog, now: Catalog) -> Iterator[Change]:
             yield Change(GOOD, f"partition {one.id} is being split {CAUSES[REASONS[one.split.reason]]}")
 
 
-def active_faults(nodes: Sequence[Json]) -> set[str]:
-    """Describe the injected faults. All the rules that cut off or delay one AZ count as one fault."""
-    zone_faults = {
-        f"{prefix}-{node['az']}-": f"{node['az']} is {effect}"
-        for node in nodes
-        for prefix, effect in (("az", "cut off"), ("slow", "delayed"))
-    }
-    found = set()
-    for node in nodes:
-        for fault in node["faults"]:
-            if text := next((text for prefix, text in zone_faults.items() if fault.startswith(prefix)), ""):
-                found.add(text)
-            elif cut := re.search(r": to and from (?:node|router) (\S+): silence$", fault):
-                found.add(f"the link between {' and '.join(sorted((node['id'], cut[1])))} is cut")
-            # A process that pauses or kills itself is reported by its change of state.
-            elif ": the process " not in fault:
-                found.add(f"fault on {node['id']}: {fault.partition(': ')[2] or fault}")
-    return found
-
-
 def _fault_changes(before: Observation, now: Observation) -> Iterator[Change]:
-    old, new = active_faults(before.nodes), active_faults(now.nodes)
-    yield from (Change(BAD, text) for text in sorted(new - old))
-    if old and not new and any(node["state"] == UP for node in now.nodes):
+    # A fault's text can change while it lasts, because a node that does not respond reports no rules.
+    old = {fault.id for fault in before.faults}
+    new = [one for one in now.faults if one.id not in old and one.text not in now.problems]
+    yield from (Change(BAD, one.text, is_problem=one.kind == REQUEST) for one in new)
+    if old and not now.faults and any(node["state"] == UP for node in now.nodes):
         yield Change(GOOD, "all injected faults have ended")
 
 

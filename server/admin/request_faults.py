@@ -15,7 +15,6 @@ from services.interception.injector import Injector
 from services.interception.parts import as_object
 from services.interception.rules import Rule, parse_rule
 from services.jobs.cluster import Cluster
-from topology.status.problems import Problem
 
 _COMMANDS: Final = ("add", "remove", "clear", "list")
 _ID_CHARACTERS_MAX: Final = 64
@@ -26,17 +25,16 @@ class RequestFaultBridge(LoopBridge):
         """`injector` is None without fault injection."""
         super().__init__(cluster, wait_s)
         self._injector = injector
-        self._fault_token = fault_token
+        self.fault_token = fault_token
 
-    async def problems(self) -> list[Problem]:
-        rules = self._injector.describe() if self._injector else []
-        return [Problem("rule", f"fault for requests: {rule['text']}") for rule in rules]
+    def rules(self) -> list[Json]:
+        return self._injector.describe() if self._injector else []
 
     def command(self, request: Json) -> bytes:
         """Run the request's `command`. Return all rules, and how many faults the rule `id` injected. Raises Refusal."""
         if self._injector is None:
             raise Refusal(HTTPStatus.BAD_REQUEST, "fault injection is off; restart the cluster with --fault-injection")
-        require_fault_token(request, self._fault_token)
+        require_fault_token(request, self.fault_token)
         command, rule_id = request.get("command"), request.get("id", "")
         try:
             if command not in _COMMANDS:

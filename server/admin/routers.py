@@ -1,4 +1,4 @@
-"""Polls routers for their request counters and for whether they accept writes, and forwards fault rules to them.
+"""Polls routers for their request counters, fault rules and health, and forwards fault rules to them.
 
 Invariant: a slow or unreachable router delays a read by at most limits.SNAPSHOT_WAIT_S. A late response is read at a
 later snapshot.
@@ -10,7 +10,7 @@ import ssl
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Generic, TypeVar
 
 import orjson
 
@@ -23,6 +23,8 @@ from wire.http_client import HttpClient, http_url
 from wire.router_health import RouterHealth, fetch_health
 from wire.tls import Certificates
 from wire.tls_roles import ROUTER
+
+Report = TypeVar("Report")
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,8 +52,13 @@ def _call(router: RouterSettings, credentials: RouterCredentials, path: str, req
     return orjson.loads(response.body)
 
 
-def _fetch_counters(router: RouterSettings, credentials: RouterCredentials) -> Counters:
+def fetch_counters(router: RouterSettings, credentials: RouterCredentials) -> Counters:
     return checked_counters(_call(router, credentials, COUNTERS))
+
+
+def fetch_rules(router: RouterSettings, credentials: RouterCredentials, token: str) -> list[Json]:
+    """Return another router's rules for single requests. Raises OSError or ValueError."""
+    return list(_call(router, credentials, "/api/request-faults", {"command": "list", "token": token})["rules"])
 
 
 def forward_rule_command(router: RouterSettings, credentials: RouterCredentials, command: Json) -> str:
@@ -63,37 +70,41 @@ def forward_rule_command(router: RouterSettings, credentials: RouterCredentials,
     return ""
 
 
-class CounterReader:
-    """Polls other routers for their request counters, with one request in flight to each. Not thread-safe."""
+class RouterReader(Generic[Report]):
+    """Polls other routers for a report, with one request in flight to each. Not thread-safe."""
 
-    def __init__(self, routers: Sequence[RouterSettings], credentials: RouterCredentials) -> None:
-        self._credentials = credentials
+    def __init__(self, routers: Sequence[RouterSettings], fetch: Callable[[RouterSettings], Report]) -> None:
+        self._fetch = fetch
         self._routers = list(routers)[: limits.ROUTERS_POLLED_MAX]
-        self._in_flight: dict[str, Future[Counters]] = {}
-        self._new: list[Future[Counters]] = []
+        self._in_flight: dict[str, Future[Report]] = {}
+        self._new: list[Future[Report]] = []
+        # The latest report of each router, unless its last request failed.
+        self.latest: dict[str, Report] = {}
         # The routers whose last request failed to connect or timed out.
         self.silent: frozenset[str] = frozenset()
         # The pool starts its threads on demand, so a cluster with one router has none.
-        self._pool = ThreadPoolExecutor(limits.ROUTERS_POLLED_MAX, "console-counters")
+        self._pool = ThreadPoolExecutor(limits.ROUTERS_POLLED_MAX, "console-routers")
 
     def poll(self) -> None:
         """Send a request to each router that has none in flight."""
         new = {
-            router.id: self._pool.submit(_fetch_counters, router, self._credentials)
+            router.id: self._pool.submit(self._fetch, router)
             for router in self._routers
             if router.id not in self._in_flight
         }
         self._in_flight |= new
         self._new = list(new.values())
 
-    def read(self) -> dict[str, Counters]:
-        """Return the counters that have arrived since the last snapshot, keyed by router."""
+    def read(self) -> dict[str, Report]:
+        """Return the reports that have arrived since the last snapshot, keyed by router."""
         wait(self._new, limits.SNAPSHOT_WAIT_S)
         found = {}
         for name in [name for name, future in self._in_flight.items() if future.done()]:
             future = self._in_flight.pop(name)
             if (error := future.exception()) is None:
-                found[name] = future.result()
+                found[name] = self.latest[name] = future.result()
+            else:
+                self.latest.pop(name, None)
             is_silent = error is not None and isinstance(error.__cause__, OSError)
             self.silent = self.silent | {name} if is_silent else self.silent - {name}
         return found

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from access.callers import Need
 from dynamo.arns import table_arn
+from topology.status.faults import REQUEST
 
 METRICS: Final = "/metrics"
 STATE: Final = "/api/state"
@@ -154,6 +155,10 @@ def without_tables(snapshot: dict[str, Any]) -> dict[str, Any]:
     history = snapshot["history"]
     return snapshot | {
         "problems": [one for one in snapshot["problems"] if one["page"] in ("cluster", "dax")],
+        "active_faults": [
+            one | {"text": "some requests get a fault"} if one["kind"] == REQUEST else one
+            for one in snapshot["active_faults"]
+        ],
         "history": history | {"events": [one for one in history["events"] if not one.get("is_problem")]},
         "streams": snapshot["streams"] | {"largest": [], "is_hidden": True},
     }

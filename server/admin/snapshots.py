@@ -10,6 +10,7 @@ import shlex
 import sys
 from collections.abc import Mapping
 from dataclasses import asdict, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -27,12 +28,13 @@ from server.admin.cluster_view import (
     partitions_of,
     storage_problems,
 )
+from server.admin.fault_list import FaultList
 from server.admin.faults import FaultTargets, fault_targets_of
-from server.admin.history import History, Observation, active_faults
+from server.admin.history import History, Observation
 from server.admin.load import Load
 from server.admin.nodes import StateReader
 from server.admin.problems import ProblemReader, utc_text
-from server.admin.routers import CounterReader, HealthReader, RouterCredentials
+from server.admin.routers import HealthReader, RouterCredentials, RouterReader, fetch_counters
 from server.admin.splits import family_view
 from server.admin.traffic import Traffic, read_counters
 from server.admin.triggers import stream_sizes
@@ -40,6 +42,8 @@ from server.core import RouterCore
 from topology.placement import balance
 from topology.settings.cluster import ClusterSettings
 from topology.status import node_progress
+from topology.status.fault_links import Network
+from topology.status.faults import REQUEST
 from topology.status.health import ClusterHealth, full_disks
 from topology.status.problems import (
     Problem,
@@ -120,10 +124,18 @@ class ClusterSnapshots:
     """Takes snapshots of the cluster and records its history. Not thread-safe."""
 
     def __init__(
-        self, context: RouterContext, problems: ProblemReader, load: Load, cluster_id: str, process: str, clock: Clock
+        self,
+        context: RouterContext,
+        problems: ProblemReader,
+        faults: FaultList,
+        load: Load,
+        cluster_id: str,
+        process: str,
+        clock: Clock,
     ) -> None:
         self._context = context
         self._problems = problems
+        self._faults = faults
         self._load = load
         self._process_id = process
         self._clock = clock
@@ -131,7 +143,7 @@ class ClusterSnapshots:
         own = settings.router(context.router_id)
         others = [router for router in settings.routers if router.id != own.id]
         self._states = StateReader(cluster_id, clock, context.credentials.certificates)
-        self._counters = CounterReader(others, context.credentials)
+        self._counters = RouterReader(others, partial(fetch_counters, credentials=context.credentials))
         # Poll this router at its bind address, because its host name may belong to a network that is cut off.
         self._health = HealthReader(
             [own.model_copy(update={"http_host": own.bind_host}), *others], cluster_id, context.credentials
@@ -158,6 +170,7 @@ class ClusterSnapshots:
         core = self._context.core
         targets = self._context.targets()
         self._counters.poll()
+        self._faults.routers.poll()
         self._states.poll(targets.addresses, wait_s)
         snapshots = self._states.read()
         statuses = [one.status for one in snapshots.values() if one.status is not None]
@@ -184,6 +197,7 @@ class ClusterSnapshots:
             silent_routers=self._counters.silent,
             problems={one.subject: one for some in problems.values() for one in some},
             layout=self._context.layout,
+            faults=self._faults.injected(Network(targets.nodes, targets.routers), statuses),
         )
         self._history.add(seen)
         return seen, statuses, problems
@@ -203,6 +217,8 @@ class ClusterSnapshots:
             leaders={partition["id"]: partition["leader"] for partition in seen.partitions},
         )
         is_healthy = figures.is_led and figures.routers_serving == figures.routers and not is_degraded(seen.nodes)
+        faults = [*self._faults.outages(seen.nodes, health), *seen.faults]
+        texts = {fault.text for fault in faults}
         return orjson.dumps(
             {
                 "process": self._process_id,
@@ -213,15 +229,16 @@ class ClusterSnapshots:
                 "router": self._context.router_id,
                 "summary": figures.summary,
                 "takes_writes": figures.takes_writes,
-                "needs_attention": not is_healthy or bool(seen.problems),
+                "needs_attention": not is_healthy or bool(seen.problems or faults),
                 "problems": [
                     {"page": page, "subject": first.subject, "detail": first.detail, "more": len(more)}
                     for page, some in problems.items()
-                    for first, *more in by_kind(some)
+                    for first, *more in by_kind(one for one in some if one.subject not in texts)
                 ],
                 "fault_injection": settings.fault_injection.enabled or any(node["can_break"] for node in seen.nodes),
                 "enable_faults_command": self._context.enable_faults_command(),
-                "faults": sorted(active_faults(seen.nodes)),
+                "faults": [fault.text for fault in seen.faults if fault.kind != REQUEST],
+                "active_faults": [fault.to_json() for fault in faults],
                 "load": self._load.report(),
                 "nodes": seen.nodes,
                 "routers": self._routers(health),
@@ -293,5 +310,6 @@ class ClusterSnapshots:
     def close(self) -> None:
         self._states.close()
         self._counters.close()
+        self._faults.routers.close()
         self._health.close()
         self._problems.close()

@@ -109,12 +109,13 @@ class Injector:
         return 0 if found is None else found.injections
 
     def describe(self) -> list[Json]:
-        """Describe the rules that can still inject faults."""
+        """Describe the rules that can still inject faults. Other threads may call this."""
         now_s = self._cluster.clock.monotonic()
         return [
             {"id": key, "text": str(one.rule), "injections": one.injections}
+            | {"sentence": one.rule.sentence, "fails_every_write": one.rule.fails_every_write}
             | {"ms_left": max(0, round((one.expires_at_s - now_s) * 1000))}
-            for key, one in self._rules.items()
+            for key, one in list(self._rules.items())
             if not one.is_used_up
         ]
 

@@ -6,6 +6,7 @@ Invariant: given the same requests in the same order, a rule selects the same on
 from __future__ import annotations
 
 import random
+import re
 from typing import Annotated, Any, Final
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
@@ -45,6 +46,21 @@ _OPTIONS: Final = {
     "close": ("lost-response",),
 }
 
+# For each kind, what it applies to and what happens to that.
+_WORDS: Final = {
+    "lost-response": ("write", "lose its response"),
+    "stale-read": ("eventually consistent read", "be stale"),
+    "index-lag": ("index read", "be stale"),
+    "short-page": ("paged read", "return a short page"),
+    "unprocessed": ("batch", "leave entries unprocessed"),
+    "reorder": ("batch read", "return its items in reverse order"),
+    "conflict": ("write or transaction", "fail with a conflict"),
+    "throttle": ("request", "be throttled"),
+    "error": ("request", "fail with {rule.error}"),
+    "delay": ("request", "be delayed by {rule.delay_ms:,} ms"),
+    "duplicate": ("batch of stream records", "be delivered twice"),
+}
+
 _Name = Annotated[str, Field(min_length=1, max_length=255)]
 
 
@@ -78,6 +94,32 @@ class Rule(BaseModel):
     def __str__(self) -> str:
         given = self.model_dump(exclude_defaults=True, exclude={"kind", "seconds"})
         return printable(" ".join([self.kind, *(f"{name}={value}" for name, value in given.items())]))
+
+    @property
+    def sentence(self) -> str:
+        """Describe the rule for the list of active faults."""
+        (noun, effect), chance = _WORDS[self.kind], self.probability or 1
+        words = (
+            "a" if self.count or self.shapes or self.spare_retries or chance < 1 else "every",
+            f"{self.operation} request" if self.operation else noun,
+            self.index and f"on index {self.index}",
+            self.table and f"{'of' if self.index else 'on'} table {self.table}",
+            self.region and f"in {self.region}",
+            f"will {effect.format(rule=self)}",
+        )
+        limits = (
+            chance < 1 and f"with a probability of {100 * chance:g} %",
+            self.skip and f"after the first {self.skip:,}",
+            self.count and f"{'once' if self.count == 1 else f'{self.count:,} times'} per router",
+        )
+        text = ", ".join([" ".join(filter(None, words)), *(str(limit) for limit in limits if limit)])
+        return printable(re.sub("^a (?=[eiEI])", "an ", text))
+
+    @property
+    def fails_every_write(self) -> bool:
+        selecting = self.model_dump(exclude_defaults=True, exclude={"kind", "error", "seed", "seconds", "lasting"})
+        is_unlimited = selecting in ({"count": 0}, {"count": 0, "probability": 1})
+        return is_unlimited and self.kind in ("error", "throttle", "conflict")
 
 
 def parse_rule(members: dict[str, Any]) -> Rule:

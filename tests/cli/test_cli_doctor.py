@@ -64,6 +64,16 @@ def test_each_doctor_check_reports_the_right_severity_and_message(
     assert bool(finding.advice) is (level is not Level.OK)
 
 
+@pytest.mark.parametrize(
+    ("marker", "tool"),
+    [("uv-receipt.toml", "uv tool"), ("pipx_metadata.json", "pipx"), (".installed", "make"), ("other", "/py -m pip")],
+)
+def test_advice_to_reinstall_names_the_tool_that_made_the_environment(tmp_path: Path, marker: str, tool: str) -> None:
+    (tmp_path / marker).touch()
+    advice = installation.reinstall_advice("/py", tmp_path)
+    assert (advice.startswith(f"`{tool} "), "/py" in advice) == (True, True)
+
+
 def test_allowed_package_versions_honour_environment_markers() -> None:
     lines = ["A_b==1; python_version < '3'", "a-b==2; python_version >= '3'", "c>=1", "d==1; extra == 'dev'", "c<3"]
     assert installation.allowed_versions(lines) == {"a-b": "==2", "c": ">=1,<3"}

@@ -70,13 +70,13 @@ def test_single_cut_link_causes_no_election(cluster: LocalCluster, clients: dict
     assert terms(cluster) == before
     status = run_on(cluster, "status").out
     assert "warning: fault injection is on in n1, n2, n3" in status
-    assert "fault on n1: one-way: to node n2: silence" in status
+    assert "fault: traffic from n1 to n2 is dropped (" in status
 
 
 @pytest.mark.usefixtures("clients")
 def test_a_node_whose_reads_hang_gives_up_its_leaderships_and_requests_succeed(cluster: LocalCluster) -> None:
     victim = cluster.status().partitions[-1].leader
-    assert f"{victim}: disk reads hang" in run_on(cluster, "fault", "hang-reads", victim).out
+    assert f"{victim} has a disk whose reads hang" in run_on(cluster, "fault", "hang-reads", victim).out
     for router in range(3):
         client = cluster.dynamodb(router=router, retries=True)
         for number in range(20):
@@ -190,15 +190,16 @@ def test_check_for_leftover_faults_ignores_faults_injected_by_other_tools(
 
 def test_fault_command_sets_lists_and_clears_faults(cluster: LocalCluster, clients: dict[str, FaultClient]) -> None:
     done = run_on(cluster, "fault", "delay", "n1", "n2", "--ms", "20", "--jitter-ms", "5", "--for", "30")
-    assert "n1: to node n2: 20 ms later and up to 5 ms more (expires in 30 s)" in done.out, done
-    assert "n2: to node n1: 20 ms later" in done.out
+    assert "traffic between n1 and n2 is delayed by 20 to 25 ms (30 s left)" in done.out, done
     assert run_on(cluster, "fault", "slow-disk", "n3", "--ms", "10").code == 0
     faults = [text for node in json.loads(run_on(cluster, "status", "--json").out)["nodes"] for text in node["faults"]]
     assert len(faults) == 3
-    assert "every sync takes 10 ms longer" in run_on(cluster, "fault", "list").out
-    assert run_on(cluster, "fault", "clear").out == "cleared faults on: n1, n2, n3\n"
+    rows = json.loads(run_on(cluster, "fault", "list", "--json").out)
+    assert sorted(f"{row['id']}: {row['fault']}" for row in rows) == sorted(faults)
+    assert run_on(cluster, "fault", "clear", "n3").out.endswith("disk sync\ncleared faults on: n3\n")
+    assert run_on(cluster, "fault", "clear").out.endswith("25 ms\ncleared faults on: n1, n2, n3\n")
     assert run_on(cluster, "fault", "list").out == "no active faults\n"
-    assert "n3: the process was stopped for 200 ms" in run_on(cluster, "fault", "pause", "n3", "--for", "0.2").out
+    assert "node n3 is paused (1 s left)" in run_on(cluster, "fault", "pause", "n3", "--for", "0.2").out
     for arguments, expected in {
         ("cut", "n1", "zz"): "process or AZ 'zz' not found",
         ("cut", "r1", "r2"): "there is no link between r1 and r2",

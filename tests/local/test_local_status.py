@@ -25,6 +25,7 @@ from local.status.text import (
 from server.admin.cluster_view import UP, LagHistory, NodeSnapshot, partitions_of
 from topology.settings.cluster import ClusterSettings, load_settings
 from wire import data_pb2 as pb
+from wire.router_health import SLOW_RESPONSES
 
 pytestmark = pytest.mark.unit
 
@@ -329,6 +330,7 @@ def test_router_that_has_not_loaded_the_catalog_is_not_shown_as_down() -> None:
         (RouterResponse("r1", True), []),
         (RouterResponse("r1", True, "cannot reach a majority"), ["clients cannot write: r1 cannot reach a majority"]),
         (RouterResponse("r1", False, "no connection"), ["clients cannot write: r1 is down: no connection"]),
+        (RouterResponse("r1", True, SLOW_RESPONSES), [f"writes are slow, and may time out: r1 {SLOW_RESPONSES}"]),
         (RouterResponse("r1", False, "is stopping"), ["clients cannot write: r1 is stopping"]),
     ],
 )

@@ -27,9 +27,9 @@ from replication.messages import Kind, Message
 from replication.ports import Family, Miss, NotCached
 from replication.transport.grpc import PeerLink, PeerService
 from replication.transport.shaping import KEEPALIVE_S
-from runtime.clock import block_thread
 from runtime.fault_token import MissingFaultToken, read_token
 from runtime.pacing import Pacer
+from runtime.pauses import stall_thread
 from runtime.root_key import RootKey
 from runtime.secret_files import MemorySecretFile
 from testbed.harness.waiting import wait_until
@@ -502,7 +502,7 @@ def test_event_loop_stall_and_clock_skew_faults_apply_until_their_rule_expires()
         assert_wall_clock_offset(injector, 3600)
         # Do not yield to the loop, where the rule could expire. Each reading is bracketed by two of the real clock.
         earliest, before, began = time.monotonic(), injector.clock.monotonic(), time.monotonic()
-        block_thread(0.05)
+        stall_thread(0.05)
         ended, after, latest = time.monotonic(), injector.clock.monotonic(), time.monotonic()
         assert 1.49 * (ended - began) < after - before < 1.51 * (latest - earliest)
         async with asyncio.timeout(WAIT_S):

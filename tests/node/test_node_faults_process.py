@@ -21,7 +21,8 @@ WAIT_S = 30
 # Runs one command per input line: it injects a fault, or prints a line to show that it is running.
 PROGRAM = """
 import subprocess, sys, time
-from node.faults.process import kill_process, pause_process
+from node.faults.process import kill_process
+from runtime.pauses import pause_process
 class SlowPopen(subprocess.Popen):
     def __init__(self, *arguments, **options):
         super().__init__(*arguments, **options)

@@ -436,7 +436,7 @@ def test_preferred_leader_regains_leadership_only_when_its_disk_is_fast_again(re
     assert (term_of(cluster), slow.host.has_slow_disk) == (term, True)
     slow_reads(slow.machine, 0.001)
     cluster.run(read_s + SLOW_FOR_S)
-    assert not slow.host.has_slow_disk
+    assert (slow.host.has_slow_disk, slow.host.slow_disk_s_left) == (False, 0)
     loads = slow.host.disk_reads.loads_total
     cluster.run(RETRY_S + CHECK_INTERVAL_S)
     assert (cluster.leader(1), slow.host.disk_reads.loads_total) == (slow, loads)

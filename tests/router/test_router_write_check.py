@@ -8,6 +8,7 @@ from router import limits
 from router.routing.pending import Failure, Pending
 from router.routing.write_check import WriteCheck, reason_of
 from wire import data_pb2 as pb
+from wire.router_health import SLOW_RESPONSES
 
 pytestmark = pytest.mark.unit
 
@@ -25,6 +26,22 @@ class Port:
 
     def deadline_in_s(self, delay_ms: int) -> float:
         return 100 + delay_ms / 1000
+
+    def has_responded(self, node_id: str, within_ms: int) -> bool:
+        return node_id == "busy"
+
+
+@pytest.mark.parametrize(
+    ("node", "attempts", "reason"),
+    [("busy", 1, SLOW_RESPONSES), ("busy", 2, "cannot reach a majority"), ("silent", 1, "cannot reach a majority")],
+)
+def test_probe_that_waits_behind_other_requests_is_not_reported_as_a_lost_majority(node, attempts, reason) -> None:
+    port, reasons = Port(), list[str]()
+    WriteCheck(port, lambda: [1]).run(reasons.append)
+    for pending in port.probes.values():
+        pending.node, pending.attempts = node, attempts
+        pending.give_up(Failure.NOT_DONE)
+    assert reasons == [reason]
 
 
 def test_concurrent_health_checks_share_one_round_of_probes() -> None:

@@ -41,6 +41,7 @@ EVERYTHING = {"Effect": "Allow", "Action": "*", "Resource": "*"}
 SNAPSHOT = {
     "problems": [{"page": "backups", "subject": "backup of Salaries"}, {"page": "cluster", "subject": "disk of n1"}],
     "history": {"events": [{"text": "resolved: backup of Salaries", "is_problem": True}, {"text": "n1 is up"}]},
+    "active_faults": [{"kind": "request", "text": "every request on table Salaries will be throttled"}],
     "streams": {"largest": [{"table": "Salaries"}], "node_bytes": {}},
 }
 ACTIONS = {
@@ -291,7 +292,7 @@ def test_deny_on_table_subresources_also_applies_to_backups_and_exports(port: Ad
 def test_permission_changes_apply_to_an_open_event_stream(port: AdminPort) -> None:
     events = port.request("/api/state", Cookie=port.cookie()).chunks
     next(events)
-    assert next(events).count(b"Salaries") == 3
+    assert next(events).count(b"Salaries") == 4
     port.change_alice(EVERYTHING, deny("dynamodb:DescribeTable", SALARIES))
     shown = next(events)
     assert (b"Salaries" in shown, b"disk of n1" in shown, b"n1 is up" in shown) == (False, True, True)

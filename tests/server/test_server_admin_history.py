@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -14,6 +15,7 @@ from server.admin.history import History, Observation
 from server.admin.problems import ProblemReader
 from services.backups.status import job_row
 from services.jobs.table import ABANDONED_AFTER_MS, Job
+from topology.status.faults import ActiveFault
 from topology.status.problems import Problem
 from wire import data_pb2 as pb
 
@@ -66,10 +68,11 @@ def test_failures_that_predate_monitoring_are_recorded_as_events() -> None:
     assert recorded(first)["outages"]["n1"]["may_be_older"]
 
 
-def test_fault_rules_that_isolate_an_az_are_reported_as_one_event() -> None:
-    cut = observed(2, faults=("az-az-a-1: to n1 cut", "az-az-a-2: from n1 cut", "x1: syncs take 5 ms longer"))
-    expected = ["az-a is cut off", "fault on n2: syncs take 5 ms longer", "all injected faults have ended"]
-    assert event_texts(observed(1), cut, observed(3)) == expected
+def test_each_fault_is_one_event_and_request_faults_are_marked_because_they_name_tables() -> None:
+    faults = [ActiveFault("a", "cut", "az-a is cut off"), ActiveFault("b", "request", "t is throttled")]
+    seen = observed(1), replace(observed(2), faults=faults), replace(observed(3), faults=faults), observed(4)
+    assert event_texts(*seen) == ["az-a is cut off", "t is throttled", "all injected faults have ended"]
+    assert [event["is_problem"] for event in recorded(*seen)["events"][1:]] == [False, True, False]
 
 
 def test_ongoing_problem_is_logged_once_even_if_its_error_message_changes() -> None:

@@ -123,10 +123,12 @@ def test_status_reports_a_leadership_transfer_blocked_by_a_slow_disk_or_node() -
     statuses = statuses_of(layout)
     layout.partitions[1].preferred_leader = "n4"
     statuses["n4"].has_slow_disk = True
-    assert lines(layout, statuses) == ["the hand-over of partition 1 cannot finish while node n4 has a slow disk"]
+    assert lines(layout, statuses) == ["other nodes stand in as leader of partition 1 while node n4 has a slow disk"]
+    statuses["n4"].slow_disk_s_left = 42
+    assert lines(layout, statuses)[0].endswith("partition 1 for another 42 s, because the disk of node n4 was slow")
     statuses["n4"].has_slow_disk = False
     statuses["n4"].slow_nodes.append("n4")
-    assert lines(layout, statuses) == ["the hand-over of partition 1 cannot finish while node n4 is slow"]
+    assert lines(layout, statuses) == ["other nodes stand in as leader of partition 1 while node n4 is slow"]
 
 
 def test_status_reports_a_partition_move_blocked_by_the_destination_disk() -> None:
@@ -167,7 +169,7 @@ def test_partitions_waiting_for_the_same_node_are_reported_on_one_line() -> None
     layout.partitions[1].preferred_leader = layout.partitions[4].preferred_leader = "n3"
     assert lines(layout, statuses_of(layout)) == []
     assert lines(layout, statuses_of(layout, down=["n3"])) == [
-        "the hand-over of partitions 1, 4 cannot finish while node n3 is not responding"
+        "other nodes stand in as leader of partitions 1, 4 while node n3 is not responding"
     ]
 
 

@@ -42,3 +42,14 @@ def effective_value(catalog: pb.Catalog | None, name: Name, setting: int) -> int
     """Return the catalog's override if there is one, and otherwise `setting`, the value from cluster.yaml."""
     value = override_of(catalog, name) if catalog is not None else None
     return setting if value is None else value
+
+
+def delays_of(catalog: pb.Catalog) -> pb.Catalog:
+    """Return only the catalog's version and the delays and pauses that commands have injected."""
+    return pb.Catalog(
+        version=catalog.version,
+        index_delay_ms=catalog.index_delay_ms,
+        replica_delay_ms=override_of(catalog, "replica_delay_ms"),
+        stream_delay_ms=override_of(catalog, "stream_delay_ms"),
+        region_links=catalog.region_links,
+    )

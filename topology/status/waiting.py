@@ -37,9 +37,17 @@ class WaitingJob:
     partition: int | None = None
     # What the job works on. None for a node's own tasks, whose name says that.
     subject: str | None = None
+    # How long the job waits at most, unless the cause recurs. None if that is unknown.
+    s_left: int | None = None
 
     @property
     def text(self) -> str:
+        if self.job == "hand-over":
+            # The partitions have leaders. Only the return to their preferred leader is waiting.
+            until = f"while node {self.node} {self.reason}"
+            if self.s_left:
+                until = f"for another {self.s_left} s, because the disk of node {self.node} was slow"
+            return f"other nodes stand in as leader of {self.subject} {until}"
         job = self.job if self.subject is None else f"the {self.job} of {self.subject}"
         return f"{job} cannot finish while node {self.node} {self.reason}"
 
@@ -50,7 +58,9 @@ def waiting_jobs(
     """`statuses` come from the nodes that respond. `encrypting` names the existing tables that are being encrypted."""
     cluster = _Cluster(layout, statuses)
     jobs = [
-        WaitingJob(job, node_id, reason, partition.id, describe_partitions([partition.id]))
+        WaitingJob(
+            job, node_id, reason, partition.id, describe_partitions([partition.id]), cluster.s_left(node_id, reason)
+        )
         for partition in layout.partitions
         for job, node_id, reason in cluster.partition_waits(partition)
     ]
@@ -108,6 +118,9 @@ class _Cluster:
         if not self._are_connected(node_id, leader):
             return f"is cut off from {leader}"
         return SHORT_OF_SPACE if COPYING_A_REPLICA in status.waiting_for_space else None
+
+    def s_left(self, node_id: str, reason: str) -> int | None:
+        return (self._statuses[node_id].slow_disk_s_left or None) if reason == SLOW_DISK else None
 
     def has_former_member(self, partition: int) -> bool:
         replicas = self._replicas[partition]

@@ -1,0 +1,129 @@
+"""Heals the active faults of a data directory's clusters, for `trizone fault clear`.
+
+Invariant: a fault counts as healed only once the cluster no longer reports it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import closing, contextmanager
+
+from local.base.errors import CommandError
+from local.base.processes import ProcessTable
+from local.base.signals import StopRequests
+from local.clients.console_api import NoResponse, Refused, best_api
+from local.clients.request_faults import RequestFaults
+from local.data_dir.folder import ClusterFolder
+from local.status.faults import fault_client
+from local.status.inspection import Inspection, inspect_cluster
+from local.status.member_discovery import operator_for
+from local.supervision.supervisor import Supervisor
+from runtime.pauses import resume
+from topology.status.faults import DELAYS, DOWN, OUTAGES, REGION_LINK, ActiveFault, link_repair
+
+LINK_TIMEOUT_S = 30.0
+
+
+class Healer:
+    """Heals one cluster, or only the faults on the nodes in `only`. Call `heal_processes` before `heal_delays`."""
+
+    def __init__(self, folder: ClusterFolder, seen: Inspection, only: Collection[str], stops: StopRequests) -> None:
+        self._folder, self._seen, self._only, self._stops = folder, seen, only, stops
+        # Every fault that was seen, by id.
+        self._found = {fault.id: fault for fault in self._remaining}
+        # The nodes whose rules were cleared.
+        self.cleared: list[str] = []
+        # Why a process or a delay could not be healed, by its id.
+        self._errors: dict[str, str] = {}
+        # Region links that were healed only at this cluster's end.
+        self._half_healed: list[ActiveFault] = []
+
+    @property
+    def _remaining(self) -> list[ActiveFault]:
+        faults = (*self._seen.report.faults, *self._half_healed)
+        return [one for one in faults if not self._only or set(_holders(one)) & set(self._only)]
+
+    def healed(self) -> list[str]:
+        active = {fault.id for fault in self._remaining}
+        return [fault.text for fault in self._found.values() if fault.id not in active]
+
+    def failures(self) -> list[str]:
+        """Describe what is still broken, with the reason if it is known, and what could not be checked."""
+        lines = []
+        for fault in self._remaining:
+            errors = [self._errors[name] for name in (fault.id, *_holders(fault)) if name in self._errors]
+            lines.append(": ".join((fault.text, *errors[:1])))
+        return [*lines, *(() if self._only else self._seen.report.gaps)]
+
+    def heal_processes(self) -> None:
+        """Resume and start processes, and clear their rules."""
+        table = ProcessTable(self._folder.run_path)
+        for record in table.live(self._absent(OUTAGES)):
+            resume(record.pid)
+        down = self._absent([DOWN])
+        for node in self._seen.status.nodes:
+            is_wanted = node.id in self._only or not (self._only or (node.retired and not node.up))
+            can_have_rules = node.fault_injection if node.up else self._seen.settings.fault_injection.enabled
+            if is_wanted and can_have_rules and node.id not in down:
+                with self._noting(node.id), fault_client(self._folder, node.address) as client:
+                    client.clear()
+                    self.cleared.append(node.id)
+        self._start(down)
+        if not self._only and self._seen.settings.fault_injection.enabled:
+            routers = (router.id for router in self._seen.status.routers if router.responds)
+            with self._noting(*routers), closing(RequestFaults(self._folder)) as rules:
+                rules.clear()
+        self._inspect()
+        # A node with a failing disk may have exited just before its rules were cleared.
+        if late := [name for name in self._absent([DOWN]) if name not in down]:
+            self._start(late)
+            self._inspect()
+
+    def heal_delays(self) -> None:
+        delays = [fault for fault in self._remaining if fault.kind in (*DELAYS, REGION_LINK)]
+        for fault in delays:
+            with self._noting(fault.id):
+                if fault.kind == REGION_LINK:
+                    api = best_api(self._seen.settings, self._seen.status.cluster_id, LINK_TIMEOUT_S)
+                    for region, why in api.post("links", link_repair(fault))["missed"].items():
+                        self._errors[fault.id] = f"{region} did not confirm the change: {why}"
+                        self._half_healed.append(fault)
+                    continue
+                with operator_for(self._folder) as operator:
+                    tunable = DELAYS[fault.kind].tunable
+                    operator.set_index_delay(0) if tunable is None else operator.tune(tunable, None)
+        if delays:
+            self._inspect()
+
+    def _absent(self, kinds: Collection[str]) -> list[str]:
+        return [fault.processes[0] for fault in self._remaining if fault.kind in kinds]
+
+    def _inspect(self) -> None:
+        self._seen = inspect_cluster(self._folder)
+        self._found |= {fault.id: fault for fault in self._remaining if fault.id not in self._found}
+
+    def _start(self, names: Sequence[str]) -> None:
+        # A process that has never run here belongs to a container or to another machine.
+        local = [name for name in names if self._folder.log_path(name).exists()]
+        self._errors |= {name: "start it where it runs" for name in names if name not in local}
+        if not local:
+            return
+        settings = self._folder.settings()
+        supervisor = Supervisor(self._folder, settings, self._stops, lambda _: None, die_with_parent=False)
+        # Cache nodes are ready only once they have elected a leader, so they start together.
+        caches = [name for name in local if name in supervisor.cache_node_names]
+        for group in filter(None, (*([name] for name in local if name not in caches), caches)):
+            with self._noting(*group):
+                supervisor.start_some(group)
+
+    @contextmanager
+    def _noting(self, *names: str) -> Iterator[None]:
+        try:
+            yield
+        except (CommandError, NoResponse, Refused) as error:
+            self._errors |= dict.fromkeys(names, str(error))
+
+
+def _holders(fault: ActiveFault) -> Sequence[str]:
+    """Return the processes that have to act for the fault to end."""
+    return [part.process for part in fault.parts] or fault.processes
