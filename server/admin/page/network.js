@@ -12,8 +12,6 @@ const CHARACTER_PX = 8;
 const ARC_PX_MIN = 18;
 const ARC_PX_MAX = 42;
 export const NETWORK_PX = NODE_Y + BOX_PX / 2 + ARC_PX_MAX + 14;
-// With more nodes, the intact links would hide the others.
-const NODES_WITH_INTACT_LINKS_MAX = 6;
 
 export const isTroubled = ({ state }) => state === "cut" || state === "slow";
 
@@ -55,12 +53,12 @@ export function drawNetwork(snapshot, links, nodeXs, columnPx) {
   const { nodes, routers } = snapshot;
   const isZonal = routers.every((router) => nodes.some(({ az }) => az === router.az));
   const xs = new Map([...nodeXs, ...routerPositions(snapshot, nodeXs, columnPx, isZonal)]);
-  const shown = links.filter((link) => isTroubled(link) || (link.state === "up" && nodes.length <= NODES_WITH_INTACT_LINKS_MAX));
-  const lines = shown.sort((one, other) => isTroubled(one) - isTroubled(other)).map((link) => {
+  // Intact links are drawn first, so that they do not cover the others.
+  const lines = [...links.filter(({ state }) => state === "up"), ...links.filter(isTroubled)].map((link) => {
     const [x1, x2] = [xs.get(link.one.id), xs.get(link.other.id)];
     const [top, bottom] = [NODE_Y - BOX_PX / 2, NODE_Y + BOX_PX / 2];
     // The links to routers cross each other in the middle, so their symbols are nearer to the node.
-    if (!nodeXs.has(link.other.id)) return drawLink(link, [[x1, top], [(x1 + x2) / 2, (NODE_Y + ROUTER_Y) / 2], [x2, ROUTER_Y + BOX_PX / 2]], 0.3);
+    if (!nodeXs.has(link.other.id)) return drawLink(link, [[x1, top], [(x1 + x2) / 2, (NODE_Y + ROUTER_Y) / 2], [x2, ROUTER_Y + BOX_PX / 2]], 0.25);
     const depth = ARC_PX_MIN + ((ARC_PX_MAX - ARC_PX_MIN) * ((x2 - x1) / columnPx - 1)) / Math.max(1, nodes.length - 2);
     return drawLink(link, [[x1, bottom], [(x1 + x2) / 2, bottom + 2 * depth], [x2, bottom]], 0.5);
   });
@@ -69,6 +67,6 @@ export function drawNetwork(snapshot, links, nodeXs, columnPx) {
     svg("rect", { class: "outside", y: ROUTER_Y - BOX_PX + 4, width: "100%", height: isZonal ? 0 : 2 * BOX_PX - 8 }),
     svg("text", { class: "row-label", y: ROUTER_Y + 4 }, "routers"), svg("text", { class: "row-label", y: NODE_Y + 4 }, "nodes"), ...lines,
     ...routers.map((router) => drawProcess(router.id, xs.get(router.id), ROUTER_Y, router.responds ? "up" : "down", router.reason ? routerText(router) : `router ${router.id}`)),
-    ...nodes.map((node) => drawProcess(node.id, xs.get(node.id), NODE_Y, node.state, `node ${node.id}`)),
+    ...nodes.map((node) => drawProcess(node.id, xs.get(node.id), NODE_Y, node.retired ? "retired" : node.state, `node ${node.id}`)),
   ];
 }
