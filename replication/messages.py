@@ -35,6 +35,8 @@ class CommittedEntry(NamedTuple):
     checksum: int
     # The hybrid time of the sender's last write that is known to be committed.
     write_time: int
+    # The hybrid time of the next entry if it is a write of the same term, or else 0.
+    next_write_time: int = 0
 
 
 class Kind(enum.IntEnum):
@@ -284,7 +286,7 @@ def encode_into(frame: replication_pb2.PeerFrame, group: int, message: PeerMessa
         target.log_checksum = message.log_checksum
     if message.committed is not None:
         entry, target.missing_since_ms = target.committed, message.missing_since_ms
-        entry.index, entry.term, entry.checksum, entry.write_time = message.committed
+        entry.index, entry.term, entry.checksum, entry.write_time, entry.next_write_time = message.committed
     return size
 
 
@@ -331,7 +333,9 @@ def decode(source: replication_pb2.RaftMessage) -> PeerMessage:
         message.log_checksum = source.log_checksum
     elif kind not in _WITH_CHUNK and source.HasField("committed"):
         entry, message.missing_since_ms = source.committed, source.missing_since_ms
-        message.committed = CommittedEntry(entry.index, entry.term, entry.checksum, entry.write_time)
+        message.committed = CommittedEntry(
+            entry.index, entry.term, entry.checksum, entry.write_time, entry.next_write_time
+        )
     payloads = source.payloads[:]
     if payloads and kind is Kind.APPENDS:
         message.payloads = payloads

@@ -55,16 +55,18 @@ class RaftMessage(_message.Message):
     def __init__(self, group: _Optional[int] = ..., kind: _Optional[int] = ..., term: _Optional[int] = ..., index: _Optional[int] = ..., log_term: _Optional[int] = ..., commit_index: _Optional[int] = ..., sequence: _Optional[int] = ..., flag: bool = ..., sent_at: _Optional[float] = ..., payloads: _Optional[_Iterable[bytes]] = ..., entry_terms: _Optional[_Iterable[int]] = ..., chunk: _Optional[bytes] = ..., checksum: _Optional[int] = ..., membership: _Optional[_Union[Membership, _Mapping]] = ..., log_checksum: _Optional[int] = ..., committed: _Optional[_Union[CommittedEntry, _Mapping]] = ..., missing_since_ms: _Optional[int] = ...) -> None: ...
 
 class CommittedEntry(_message.Message):
-    __slots__ = ("index", "term", "checksum", "write_time")
+    __slots__ = ("index", "term", "checksum", "write_time", "next_write_time")
     INDEX_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     CHECKSUM_FIELD_NUMBER: _ClassVar[int]
     WRITE_TIME_FIELD_NUMBER: _ClassVar[int]
+    NEXT_WRITE_TIME_FIELD_NUMBER: _ClassVar[int]
     index: int
     term: int
     checksum: int
     write_time: int
-    def __init__(self, index: _Optional[int] = ..., term: _Optional[int] = ..., checksum: _Optional[int] = ..., write_time: _Optional[int] = ...) -> None: ...
+    next_write_time: int
+    def __init__(self, index: _Optional[int] = ..., term: _Optional[int] = ..., checksum: _Optional[int] = ..., write_time: _Optional[int] = ..., next_write_time: _Optional[int] = ...) -> None: ...
 
 class Membership(_message.Message):
     __slots__ = ("voters", "learners", "index", "pair")

@@ -37,7 +37,12 @@ class LogChecks:
             if (command := journal.entries[unapplied - journal.first_index].command).startswith(REGULAR):
                 write_time = self._machine.time_of(command[1:])
                 break
-        return CommittedEntry(index, journal.term_at(index), journal.checksum_at(index), write_time)
+        term, next_write_time = journal.term_at(index), 0
+        if index < journal.last_index:
+            following = journal.entries[index + 1 - journal.first_index]
+            if following.term == term and following.command.startswith(REGULAR):
+                next_write_time = self._machine.time_of(following.command[1:])
+        return CommittedEntry(index, term, journal.checksum_at(index), write_time, next_write_time)
 
     def newest_committed(self) -> CommittedEntry | None:
         """Identify the newest entry that is known to be committed.
@@ -67,7 +72,11 @@ class LogChecks:
         if committed is None:
             return True
         # A truncated entry cannot be compared. But times rise along a log, and this state is past that entry.
-        is_older = committed.index < self._journal.first_index and committed.write_time > self._machine.applied_time
+        journal, write_time = self._journal, committed.write_time
+        if committed.term == journal.term_at(journal.first_index):
+            # One leader wrote both the voter's next entry and this log's base, so this state includes that entry too.
+            write_time = max(write_time, committed.next_write_time)
+        is_older = committed.index < journal.first_index and write_time > self._machine.applied_time
         if is_older or self.lacks(committed):
             self.note_conflict(voter, committed.index)
             return False

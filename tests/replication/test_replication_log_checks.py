@@ -164,6 +164,8 @@ def test_leader_that_both_followers_contradict_steps_down_and_discards_neither(l
         pytest.param(committed(2), True, id="truncated"),
         pytest.param(committed(2, term=TERM + 1), False, id="truncated, of a later term"),
         pytest.param(committed(2, write_time=1), False, id="truncated, written later"),
+        pytest.param(committed(2)._replace(next_write_time=1), False, id="truncated, followed by a later write"),
+        pytest.param(committed(2, TERM - 1)._replace(next_write_time=1), True, id="followed by a replaced write"),
     ],
 )
 def test_vote_counts_only_if_the_candidate_has_the_committed_entry_of_the_voter(lone, kind, entry, counts) -> None:
@@ -177,10 +179,13 @@ def test_vote_counts_only_if_the_candidate_has_the_committed_entry_of_the_voter(
 
 
 def test_voter_without_a_commit_index_names_the_no_op_that_a_later_entry_proves_committed(lone: Lone) -> None:
+    lone.machine.time_of = lambda _payload: 7
     entries = [LogEntry(b"\x01nonce", 2, TERM), LogEntry(OTHER, 3, TERM), LogEntry(b"\x01later", 4, TERM + 1)]
     lone.receive(Kind.APPEND, TERM + 1, index=1, entries=entries, commit_index=1)
     lone.receive(Kind.VOTE_REQUEST, TERM + 2, "n3", index=9, log_term=TERM + 1, is_transfer=True)
-    assert lone.take_sent(Kind.VOTE_GRANTED)[0].committed == committed(2, command=b"\x01nonce")
+    assert lone.take_sent(Kind.VOTE_GRANTED)[0].committed == committed(2, command=b"\x01nonce")._replace(
+        next_write_time=7
+    )
 
 
 @pytest.mark.parametrize("is_leader", [True, False])

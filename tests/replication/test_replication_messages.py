@@ -25,7 +25,7 @@ pytestmark = pytest.mark.unit
 
 numbers = st.integers(0, 2**64 - 1)
 checksums = st.integers(0, 2**32 - 1)
-committed_entries = st.builds(CommittedEntry, numbers, numbers, checksums, numbers)
+committed_entries = st.builds(CommittedEntry, numbers, numbers, checksums, numbers, numbers)
 node_ids = st.lists(st.text(min_size=1, max_size=5), max_size=4).map(tuple)
 memberships = st.builds(Membership, node_ids, node_ids, numbers)
 
