@@ -16,7 +16,7 @@ from topology.status.health import leader_of, most_current_replica, role_of
 from topology.status.problems import Problem
 from topology.status.readiness import router_ids
 from topology.status.recovery import loss_time
-from topology.status.slow_parts import _slow
+from topology.status.slow_parts import slow_spans
 from wire import data_pb2 as pb
 
 UP, SILENT, DOWN = "up", "silent", "down"
@@ -152,7 +152,7 @@ def _disk_state(status: pb.NodeStatus) -> str:
         return "hung"
     if status.disk_full:
         return "full"
-    return "slow" if status.has_slow_disk or status.node_id in _slow(status.latencies.syncs) else "ok"
+    return "slow" if status.has_slow_disk or status.node_id in slow_spans(status.latencies.syncs) else "ok"
 
 
 def node_of(
@@ -170,7 +170,7 @@ def node_of(
         "uptime_s": round(status.uptime_s) if status is not None else None,
         "peers": sorted(status.connected_peers) if status is not None else [],
         "routers": sorted(router_ids(status)) if status is not None else [],
-        "slow_links": sorted(_slow(status.latencies.round_trips)) if status is not None else [],
+        "slow_links": sorted(slow_spans(status.latencies.round_trips)) if status is not None else [],
         "disk": _disk_state(status) if status is not None else "unknown",
         "faults": list(status.faults) if status is not None else [],
         "can_break": status is not None and status.fault_injection,

@@ -120,7 +120,7 @@ class Fault:
     def zone_rule_id(self, values: Arguments, processes: Collection[str]) -> str:
         """Return the fixed id of a fault that isolates or delays a whole AZ, or else "".
 
-        The console's map recognizes these ids, and repeating the fault replaces its rules.
+        The list of faults takes the AZ's name from the id, and repeating the fault replaces its rules.
         """
         is_on_all_links = (values.get("to"), values.get("only"), values.get("direction")) == (None, "all", "both")
         prefix = {"isolate": "az", "delay": "slow"}.get(self.name)

@@ -19,10 +19,10 @@ Link = frozenset[str]
 
 def slow_problems(nodes: Sequence[NodeStatus]) -> Iterator[Problem]:
     syncs = {node.node_id: node.latencies.syncs[node.node_id] for node in nodes if node.latencies.syncs}
-    for node_id, seconds in _slow(syncs).items():
+    for node_id, seconds in slow_spans(syncs).items():
         yield Problem("slow disk", f"the disk of node {node_id} is slow", f"a sync takes {_ms(seconds)}")
     links = {Link((node.node_id, other)): span for node in nodes for other, span in node.latencies.round_trips.items()}
-    slow = _slow(links)
+    slow = slow_spans(links)
     zones = {node.node_id: node.az for node in nodes}
     for side in _slow_sides(links, slow, zones):
         seconds = min(slow[link] for link in links if len(link & side) == 1)
@@ -35,7 +35,7 @@ def slow_problems(nodes: Sequence[NodeStatus]) -> Iterator[Problem]:
         yield Problem("slow link", subject, f"a round trip takes {_ms(slow[link])}")
 
 
-def _slow(spans: Mapping[Part, LatencySpan]) -> dict[Part, float]:
+def slow_spans(spans: Mapping[Part, LatencySpan]) -> dict[Part, float]:
     """Return the shortest recent sample of each part that is slow, in itself or in comparison with the fastest."""
     fastest_s = min((span.high_s for span in spans.values()), default=math.inf)
     limit_s = min(slow_above_s(fastest_s), SLOW_ANYWHERE_S)
