@@ -5,6 +5,7 @@ A node whose disk fails must exit with status 1. The disk faults wait for that e
 
 from __future__ import annotations
 
+import time
 from pathlib import Path
 from typing import ClassVar
 
@@ -35,7 +36,11 @@ class MachineFault(RuleFault):
             rule = machine_rule(for_s=state.for_s + TTL_MARGIN_S, id=state.id, **effects)
             state.rules[node] = [rule.id]
             arena.set_rules(node, [rule])
-        return None
+        if not (stall_s := effects.get("stall_ms", 0) / 1000):
+            return None
+        # A stall cannot be healed, so it lasts until the victims run again.
+        ends_s = time.monotonic() + stall_s
+        return arena.wait(lambda: time.monotonic() >= ends_s, "the stall has ended", stall_s + TTL_MARGIN_S)
 
 
 class FatalDiskFault(MachineFault):

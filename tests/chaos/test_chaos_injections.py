@@ -243,3 +243,9 @@ def test_starting_a_node_raises_an_error_if_its_process_exits_immediately(tmp_pa
         local.start_processes(["n1", "n2"])
     with pytest.raises(TargetError, match="n1 has ended a moment ago"):
         local.rebuild("n1")
+
+
+def test_stall_is_not_over_while_its_victim_is_blocked(target: FakeTarget) -> None:
+    fault: Any = FAULTS["stall"].model_validate({"fault": "stall", "at": 0, "victim": "n1", "ms": 5000})
+    steps = fault.inject(RunArena(target, target), FaultState())  # type: ignore[arg-type]
+    assert next(steps, "ended") is None
