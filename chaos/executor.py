@@ -126,9 +126,7 @@ class Executor:
                 self._running.remove(running)
                 return False
             self._victimless_since_s = None
-            running.is_injected = False
-            self._report_problem(f"{running.type_name} could not be injected: {error}", self.missed)
-            self._finish(running)
+            self._give_up(running, error)
             return True
         self._victimless_since_s = None
         self._late_s = max(0.0, running.began_s - planned.at_s)
@@ -137,6 +135,11 @@ class Executor:
         detail = f": {running.state.detail}" if running.state.detail else ""
         arena.emit("fault", f"{running.type_name} {running.state.subject}{detail}")
         return True
+
+    def _give_up(self, running: InjectedFault, error: Exception) -> None:
+        running.is_injected = False
+        self._report_problem(f"{running.type_name} could not be injected: {error}", self.missed)
+        self._finish(running)
 
     def _may_wait_for_victim(self) -> bool:
         now_s = self._arena.now_s()
@@ -150,6 +153,9 @@ class Executor:
                 next(running.steps)
             except StopIteration:
                 running.steps = None
+            except NoVictim as error:
+                self._give_up(running, error)
+                return
             except FAULT_ERRORS as error:
                 running.steps = None
                 self._report_problem(f"{running.type_name}: {error}")

@@ -8,8 +8,9 @@ from typing import ClassVar
 import psutil
 
 from chaos.faults.base import Arena, ChaosFault, FaultState, Steps
-from chaos.targets.base import NotSupported, Target
+from chaos.targets.base import NotSupported, Target, TargetError
 from chaos.targets.local import LocalTarget
+from chaos.victims import NoVictim
 
 # Longer than a router's maximum backoff before it restarts its worker.
 WORKER_TIMEOUT_S = 45.0
@@ -24,7 +25,10 @@ class KillWorkers(ChaosFault):
     def inject(self, arena: Arena, state: FaultState) -> Steps:
         """Wait until at least one worker is running, then kill all workers. The routers restart them."""
         state.display_name = "every worker"
-        yield from arena.wait(lambda: bool(_workers(arena.target)), "a worker is running", WORKER_TIMEOUT_S)
+        try:
+            yield from arena.wait(lambda: bool(_workers(arena.target)), "a worker is running", WORKER_TIMEOUT_S)
+        except TargetError as error:
+            raise NoVictim(str(error)) from error
         for worker in _workers(arena.target):
             with suppress(psutil.NoSuchProcess):
                 worker.kill()

@@ -17,7 +17,7 @@ from chaos.scenario import Scenario, load
 from chaos.schedule import PlannedFault, plan
 from chaos.spans import Span
 from chaos.targets.base import TargetError
-from chaos.victims import NoVictimYet
+from chaos.victims import NoVictim, NoVictimYet
 from runtime.clock import ManualClock
 
 pytestmark = pytest.mark.unit
@@ -62,6 +62,8 @@ class Scripted(ChaosFault):
             TRACE.append(f"step {self.name} {number}")
             if self.fails_in == "steps" and number == 1:
                 raise TargetError("a step failed")
+            if self.fails_in == "waiting" and number == 1:
+                raise NoVictim("no worker started")
             yield
 
     def heal(self, arena: Arena, state: FaultState) -> None:
@@ -126,6 +128,13 @@ def test_fault_that_could_not_be_injected_is_undone_but_not_shown_as_healed() ->
     assert (executor.problems, executor.spans()) == ([], [])
     assert executor.missed == ["scripted could not be injected: injection failed midway"]
     assert [event.kind for event in executor._arena.events] == ["error"]
+
+
+def test_fault_that_waits_in_vain_for_its_victim_counts_as_not_injected() -> None:
+    executor = executor_of(scripted("a", for_s=None, fails_in="waiting", stepwise=True))
+    executor.run()
+    assert (executor.problems, executor.spans()) == ([], [])
+    assert executor.missed == ["scripted could not be injected: no worker started"]
 
 
 def test_fault_that_fails_midway_is_healed_and_reported() -> None:
