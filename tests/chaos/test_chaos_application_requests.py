@@ -5,20 +5,25 @@ from __future__ import annotations
 import asyncio
 import gzip
 import json
+import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing
+from pathlib import Path
 from typing import Any
 
 import pytest
 
 from chaos.result import ApplicationRequests, FaultSpan
+from chaos.targets.compose import ComposeTarget
 from chaos.traffic import attempts
+from chaos.traffic.application import Application
 from chaos.traffic.attempts import ABANDONED, CONNECTION_LOST, NO_ROUTER, Attempt, Message
 from chaos.traffic.balancer import Balancer
+from local.seed.reading import read_seed
 from testbed.harness.settings import HOST
 from testbed.harness.waiting import wait_until
 
-pytestmark = pytest.mark.unit
+pytestmark = pytest.mark.integration
 
 VALUES = {":one": {"N": "1"}, ":two": {"N": "2"}, ":set": {"SS": ["a"]}, ":list": {"L": []}}
 KILL = FaultSpan(name="kill", victim="r1", began_s=10, ended_s=12)
@@ -277,3 +282,13 @@ def test_balancer_passes_on_and_counts_a_connection_that_it_cannot_parse() -> No
         assert (fake.balancer.attempts, fake.balancer.unreadable_connections) == ([], 1)
 
     asyncio.run(run())
+
+
+def test_application_reaches_containers_through_the_balancer(tmp_path: Path) -> None:
+    code = "import os, urllib.request as web; web.urlopen(os.environ['AWS_ENDPOINT_URL'], b'{}')"
+    # The containers are not started, so no router accepts the connection.
+    application = Application(ComposeTarget(tmp_path), tmp_path, [sys.executable, "-c", code], read_seed([]))
+    application.start("chaos")
+    wait_until(application.has_ended, timeout_s=60, what="the application has exited")
+    assert [failure.error for failure in application.requests(0, []).other_failures] == [NO_ROUTER]
+    assert (application.has_begun, application.verdict().detail) == (True, "exit status 1")
