@@ -53,8 +53,6 @@ Result = TypeVar("Result")
 
 
 class WorkloadRunner:
-    skips_agreement = False
-
     def __init__(self, target: Target, spec: WorkloadSpec, seed: int, log: ClientLog, table: str) -> None:
         self._table = table
         self._target = target

@@ -202,8 +202,6 @@ class Run:
         self.live.phase = "checking the client history"
         target.wait_healthy(HEALTHY_TIMEOUT_S)
         self._collect_exits()
-        if self._load.skips_agreement:
-            self._arena.emit("note", "the replicas' items are not compared, because that needs routers in two AZs")
         self._verdicts += self._load.check()
         self._verdicts += [
             *verdicts.of_history(self._log.calls, self._log.totals),

@@ -14,6 +14,7 @@ from chaos.result import APPLICATION, STORED_NAMES, FaultSpan, Gap, RunResult
 from chaos.splits import AROUND_S
 from runtime.plurals import listed
 from testbed.histories.percentiles import percentile
+from testbed.load.result import latency_text
 from testbed.reports.page import draw
 from testbed.reports.timeline import COLORS
 
@@ -56,6 +57,7 @@ def render(result: RunResult) -> str:
         error_title=error_title,
         title_of=title_of,
         limit_text=limit_text,
+        latency_text=latency_text,
         events=result.events[:EVENTS_SHOWN_MAX],
         events_left=max(0, len(result.events) - EVENTS_SHOWN_MAX),
         seconds_text=_seconds,

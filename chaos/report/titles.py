@@ -6,6 +6,7 @@ _TITLES = {
     "read": "strong read",
     "eventual": "eventual read",
     "hot": "hot-key write",
+    "total": "transactional read",
     "answers": "no unexpected errors",
     "linearizability": "reads and writes are linearizable",
     "counter bounds": "counters match their increments",

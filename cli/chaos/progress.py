@@ -16,11 +16,12 @@ from chaos.report import application
 from chaos.report.page import application_summary, longest_gap_text, with_current_name
 from chaos.report.titles import limit_text, title_of
 from chaos.result import Event, RunResult
-from chaos.runner import RunProgress
+from chaos.runner import WARM_UP_S, RunProgress
 from chaos.traffic.attempts import LISTED_MAX
 from cli.console import out, say, show
 from local.base.text_tables import FittedTable
 from testbed.histories.percentiles import percentile
+from testbed.load.result import latency_text
 from testbed.reports.timeline import lane_name
 
 WINDOW_S = 2.0
@@ -67,16 +68,17 @@ class ChaosDisplay:
         figures = ("successful/s", "errors", "p50 ms", "p99 ms")
         table = FittedTable("", *figures, numbers=figures, lines=False)
         recent = _recent(live.log.operations, now_s - WINDOW_S)
+        window_s = min(WINDOW_S, max(now_s + WARM_UP_S, 1 / REFRESHES_PER_S))
         for kind in KINDS:
             own = [operation for operation in recent if operation.kind == kind]
             times = sorted((one.ended_s - one.began_s) * 1000 for one in own if one.outcome is CallOutcome.OK)
             errors = sum(one.outcome is not CallOutcome.OK for one in own)
             table.add_row(
                 title_of(kind),
-                f"{len(times) / WINDOW_S:.0f}",
+                f"{len(times) / window_s:.0f}",
                 f"[red]{errors}[/]" if errors else "0",
-                f"{percentile(times, 0.5):.1f}",
-                f"{percentile(times, 0.99):.1f}",
+                latency_text(percentile(times, 0.5), 1),
+                latency_text(percentile(times, 0.99), 1),
             )
         leaders = ", ".join(
             f"{lane_name(part)} {node or 'none'}" for part, node in sorted(live.monitor.leaders.items())
@@ -137,7 +139,7 @@ def total_table(result: RunResult) -> FittedTable:
     for total in result.totals:
         figures = (total.ok, total.failed, total.unknown, total.not_sent)
         times = (total.p50_ms, total.p99_ms, total.max_ms)
-        table.add_row(title_of(total.kind), *map(str, figures), *(f"{value:.1f}" for value in times))
+        table.add_row(title_of(total.kind), *map(str, figures), *(latency_text(value, 1) for value in times))
     return table
 
 
@@ -150,7 +152,7 @@ def move_table(result: RunResult) -> FittedTable:
         table.add_row(
             *(str(move.partition or "catalog"), escape(move.source), escape(move.destination)),
             *(f"{move.began_s:.1f}", f"{move.ended_s:.1f}", move.outcome),
-            *(str(move.requests), str(move.failed_requests), f"{move.p99_ms:.1f}"),
+            *(str(move.requests), str(move.failed_requests), latency_text(move.p99_ms, 1)),
         )
     return table
 

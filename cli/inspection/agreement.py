@@ -8,79 +8,18 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
 
 from google.protobuf.message import DecodeError
 
-from cli.inspection.names import Names
 from cli.inspection.reading import Gap, SalvageReader
 from cli.inspection.replicas import Entry, Location, read_applied, read_location, read_log
 from cli.inspection.transactions import read_transactions
+from local.clients.replica_comparison import DIFFERENCES_MAX, Comparison, Difference, PartitionComparison
 from node.storage import keyspace
 from node.storage.shared_rows import tables_section, tokens_section
 from replication.log.records import REGULAR
 from replication.ports import Family
-from wire import catalog_pb2, data_pb2, log_pb2
-
-DIFFERENCES_MAX = 1000
-
-
-@dataclass(frozen=True, slots=True)
-class Difference:
-    """A row that differs between two replicas. `key` is its logical key."""
-
-    key: bytes
-    # The node with whose replica the row was compared.
-    reference: str
-    # None if the replica does not have the row.
-    reference_bytes: int | None
-    size_bytes: int | None
-
-
-@dataclass(slots=True)
-class Comparison:
-    """The result of comparing a replica with the reference replica or, on a running cluster, with the majority."""
-
-    applied_index: int
-    rows: int = 0
-    # The number of rows that were skipped because this replica has not yet applied an entry that writes them.
-    ahead: int = 0
-    differences: list[Difference] = field(default_factory=list)
-    # The log indexes at which the two replicas have applied different entries.
-    entries: list[int] = field(default_factory=list)
-    # The key ranges that one of the two replicas cannot read.
-    damaged: list[tuple[bytes, bytes | None]] = field(default_factory=list)
-    # The reasons why parts of the replicas were not compared.
-    unknown: list[str] = field(default_factory=list)
-    # The number of differences beyond DIFFERENCES_MAX.
-    unlisted: int = 0
-    # Whether it differs from a majority of the replicas that agree with each other.
-    is_outvoted: bool = False
-
-    @property
-    def agrees(self) -> bool:
-        return not (self.differences or self.entries or self.unknown)
-
-
-@dataclass(slots=True)
-class PartitionComparison:
-    """The results for a partition's replicas, by node. Stopped replicas have a `reference`, which has no result."""
-
-    partition: int
-    replicas: dict[str, Comparison]
-    is_running: bool = False
-    reference: str | None = None
-    applied_index: int = 0
-    names: Names = field(default_factory=lambda: Names(catalog_pb2.Catalog()))
-
-    @property
-    def agrees(self) -> bool:
-        return bool(self.replicas) and all(found.agrees for found in self.replicas.values())
-
-    @property
-    def remaining(self) -> list[str]:
-        """The nodes for which nothing has prevented the comparison so far."""
-        return [node for node, found in self.replicas.items() if not found.unknown]
+from wire import data_pb2, log_pb2
 
 
 class _UnappliedWrites:

@@ -52,6 +52,7 @@ from cli.options import DataOption, JsonOption
 from cli.raft import log_table
 from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE
+from local.clients.replica_comparison import PartitionComparison
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from runtime.spelling import did_you_mean
 
@@ -331,7 +332,7 @@ def compare(
     _fail_if(bool(failed))
 
 
-def _compare_stopped(data: Path, partition: int | None) -> Iterator[agreement.PartitionComparison]:
+def _compare_stopped(data: Path, partition: int | None) -> Iterator[PartitionComparison]:
     with ExitStack() as views:
         held = open_replica_stores(data, views)
         stores = held.get(partition or 0, {})
@@ -341,10 +342,10 @@ def _compare_stopped(data: Path, partition: int | None) -> Iterator[agreement.Pa
                 f"{where} a replica of partition {partition}",
                 hint=f"{TRIZONE} inspect nodes{ClusterFolder(data).option}",
             )
-        names = Names(newest_catalog(data))
-        known = {0, *held, *(placed.id for placed in names.catalog.partitions)}
+        catalog = newest_catalog(data)
+        known = {0, *held, *(placed.id for placed in catalog.partitions)}
         for number in sorted(known) if partition is None else [partition]:
-            yield replace(agreement.compare_stores(held.get(number, {}), number), names=names)
+            yield replace(agreement.compare_stores(held.get(number, {}), number), catalog=catalog)
 
 
 def _require(view: SalvageReader, data: Path, name: str, partition: int) -> None:

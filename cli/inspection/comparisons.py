@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from cli.inspection.agreement import DIFFERENCES_MAX, Comparison, Difference, PartitionComparison
 from cli.inspection.names import Names
 from dynamo.keys import PARTITION_HASH_BYTES
+from local.clients.replica_comparison import DIFFERENCES_MAX, Comparison, Difference, PartitionComparison
 from node.storage.keyspace import OWN_RECORDS, STREAMS
 from topology.status.recovery import Command
 
@@ -19,13 +19,14 @@ _TABLE_BYTES = len(OWN_RECORDS)
 
 
 def partition_document(result: PartitionComparison) -> dict[str, Any]:
+    names = Names(result.catalog)
     return {
         "partition": result.partition,
         "running": result.is_running,
         "agrees": result.agrees,
         "reference": result.reference,
         "applied_index": result.applied_index,
-        "replicas": [_replica_document(name, found, result.names) for name, found in result.replicas.items()],
+        "replicas": [_replica_document(name, found, names) for name, found in result.replicas.items()],
     }
 
 
@@ -65,7 +66,7 @@ def partition_lines(result: PartitionComparison, command: Command) -> Iterator[s
         if result.is_running and found.unknown and not found.differences:
             yield f"{name} NOT COMPARED: {'; '.join(found.unknown)}"
         else:
-            yield from _replica_lines(name, found, result.names)
+            yield from _replica_lines(name, found, Names(result.catalog))
         if found.is_outvoted:
             stop = f"`{command(f'stop {name}')}`, then " if result.is_running else ""
             rebuild = f"`{command(f'start {name} --rebuild')}`"

@@ -103,7 +103,7 @@ class Timeline:
 
 def rate_and_latency(kind: str, color: str, points: Sequence[tuple[float | None, ...]]) -> list[Trace]:
     """Draw the (time, rate, p50, p99, max) of every interval. A line would bridge any interval that is left out."""
-    x, rates = [point[0] for point in points], [point[1] for point in points]
+    x, rates = [point[0] or 0.0 for point in points], [point[1] for point in points]
     # Leave a gap in the line where nothing succeeded, instead of plotting a latency of zero.
     p50, p99, slowest = ([point[column] or None for point in points] for column in (2, 3, 4))
     return [

@@ -232,6 +232,12 @@ def kill(began_s: float, victim: str = "n1") -> FaultSpan:
     return FaultSpan(name="kill", victim=victim, began_s=began_s, ended_s=began_s + 0.5)
 
 
+def test_requests_that_never_succeeded_have_no_latency() -> None:
+    failed = replace(RESULT.totals[0], kind="total", ok=0, p50_ms=0, p99_ms=0, max_ms=0)
+    page = render(replace(RESULT, totals=(failed,)))
+    assert "transactional read: successful</span><b>0</b><span>p50&nbsp;–," in page
+
+
 def test_run_without_faults_still_has_a_timeline() -> None:
     assert labels_of([]) == []
     assert "chart-timeline" in render(replace(RESULT, faults=(), gaps=()))

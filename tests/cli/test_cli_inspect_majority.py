@@ -6,10 +6,11 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from cli.inspection import running
-from cli.inspection.agreement import DIFFERENCES_MAX, PartitionComparison, compare_stores
+from cli.inspection.agreement import compare_stores
 from cli.inspection.comparisons import partition_lines
 from cli.inspection.reading import SalvageReader
+from local.clients import replica_comparison
+from local.clients.replica_comparison import DIFFERENCES_MAX, PartitionComparison
 from node.storage import keyspace
 from node.storage.in_memory import MemoryStore
 from replication.ports import Family
@@ -51,12 +52,12 @@ class FakeNode:
 
 @pytest.fixture(autouse=True)
 def _short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(running, "_attempts", lambda _timeout_s: range(3))
+    monkeypatch.setattr(replica_comparison, "_attempts", lambda _timeout_s: range(3))
 
 
 def compare(**special: FakeNode) -> PartitionComparison:
     nodes = {name: special.get(name) or FakeNode() for name in NODES}
-    result = running.compare_replicas(1, NODES, lambda name, step: nodes[name].call(step))
+    result = replica_comparison.compare_replicas(1, NODES, lambda name, step: nodes[name].call(step))
     assert not any(node.is_open for node in nodes.values())
     return result
 
