@@ -80,7 +80,7 @@ class _FaultCommand(TyperCommand):
 fault = typer.Typer(
     cls=_FaultGroup,
     no_args_is_help=True,
-    help="Inject, list and heal faults. Injecting requires `trizone up --fault-injection`.",
+    help="Inject, list and heal faults.\n\nInjecting requires `trizone up --fault-injection`.",
     context_settings={"token_normalize_func": lambda option: parameter_name(option).replace("_", "-")},
 )
 _keyword = partial(inspect.Parameter, kind=inspect.Parameter.KEYWORD_ONLY)

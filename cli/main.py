@@ -123,7 +123,7 @@ COMMANDS = {
             "cli.processes:start",
             "Start a stopped process, or a region created by `up --regions`, and wait until it responds.",
         ),
-        Command("fault", "cli.faults:fault", "Inject faults (requires `trizone up --fault-injection`)."),
+        Command("fault", "cli.faults:fault", "Inject, list and heal faults."),
         Command(
             "throttle",
             "cli.throttle:throttle",
