@@ -54,6 +54,8 @@ WARM_UP_S = 1.0
 COOL_DOWN_S = 2.0
 POLL_INTERVAL_S = 0.1
 RECOVERY_POLL_INTERVAL_S = 0.05
+# If the schedule ends early, recovery is timed only if the last fault was healed at most this long before.
+RECOVERY_UNWATCHED_S_MAX = 0.5
 # Leadership counts as stable after this long without a change. Nodes start a leadership transfer sooner than this.
 SETTLED_S = 2.5
 SETTLED_TIMEOUT_S = 20.0
@@ -268,14 +270,19 @@ class Run:
         """Record how long after `healed_s` all replicas have the writes up to then, and keep up with the new ones."""
         self.live.phase = "faults healed; waiting for all replicas to catch up"
         goals: dict[int, int] = {}
+        # Nothing polled the replicas while the schedule waited for a fault that was then never injected.
+        is_late = bool(self._executor.missed) and self._arena.now_s() - healed_s > RECOVERY_UNWATCHED_S_MAX
         # Wait beyond a short limit, so that the report can say by how much it was missed.
-        deadline_s = healed_s + max(self._scenario.expect.converged_s, HEALTHY_TIMEOUT_S)
+        deadline_s = self._arena.now_s() + max(self._scenario.expect.converged_s, HEALTHY_TIMEOUT_S)
         while missing := unhealthy_reason(self._target, goals) or still_behind(self._log.region_lags, healed_s):
             if self._arena.now_s() > deadline_s:
                 self._arena.emit("error", f"replicas did not catch up in time: {missing}")
                 break
             self._pause(RECOVERY_POLL_INTERVAL_S)
         else:
+            if is_late:
+                self._arena.emit("note", "all replicas have caught up, but their recovery was not timed")
+                return
             self._converged_s = self._arena.now_s() - healed_s
             self._arena.emit("note", f"all replicas caught up {self._converged_s:.1f} s after the last fault")
         self._has_timed_recovery = True

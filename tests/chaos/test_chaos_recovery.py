@@ -2,10 +2,18 @@
 
 from __future__ import annotations
 
+import time
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
 import pytest
 
+from chaos import scenario
+from chaos.runner import Run
 from chaos.targets.base import LAG_ENTRIES_MAX, lagging_replicas
 from local.status.cluster_status import ClusterStatus, PartitionRow, ReplicaRow
+from wire.catalog_pb2 import Catalog
 
 pytestmark = pytest.mark.unit
 
@@ -32,3 +40,16 @@ def test_partition_without_a_leader_gets_no_goal() -> None:
     goals: dict[int, int] = {}
     lagging_replicas(status(committed=12, applied=10, leader=""), goals)
     assert goals == {}
+
+
+@pytest.mark.parametrize(("healed_s", "measured"), [(100, ["converged"]), (20, [])], ids=["just now", "long ago"])
+def test_recovery_is_not_timed_if_the_schedule_ended_while_waiting_for_a_later_fault(
+    tmp_path: Path, healed_s: float, measured: list[str]
+) -> None:
+    healthy, roster = status(committed=1, applied=1), SimpleNamespace(layout=Catalog())
+    target: Any = SimpleNamespace(kind="fake", members=(), roster=roster, status=lambda: healthy)
+    run = Run(scenario.load_file(scenario.FOLDER / "az-lost-and-back.yaml"), 1, target, tmp_path, command="again")
+    run._executor.missed.append("the application exited early")
+    run._arena.begin(time.monotonic() - 100)
+    run._await_converged(healed_s)
+    assert [expectation.name for expectation in run._result("").expectations] == measured
