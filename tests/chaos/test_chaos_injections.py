@@ -14,6 +14,7 @@ from chaos.arena import RunArena
 from chaos.faults.base import FaultState
 from chaos.faults.machine import HEADROOM_BYTES
 from chaos.faults.registry import FAULTS
+from chaos.monitor import Monitor
 from chaos.runner import Run
 from chaos.scenario import load
 from chaos.targets.base import TargetError
@@ -210,6 +211,19 @@ def test_unexpected_exception_is_saved_in_the_result_with_its_traceback(target: 
     assert "in start" in found.broke
     assert target.trace == ["close"]
     assert {"result.json", "history.jsonl", "logs"} <= set(os.listdir(tmp_path))
+
+
+def test_stopped_monitor_ignores_elections_during_the_final_checks() -> None:
+    partition = SimpleNamespace(id=1, leader="n1", term=1)
+    status = SimpleNamespace(partitions=[partition], nodes=[], cluster_id="")
+    roster = SimpleNamespace(access=SimpleNamespace(certificates=None))
+    target: Any = SimpleNamespace(roster=roster, status=lambda _timeout_s: status)
+    monitor = Monitor(target, print)
+    monitor.stop()
+    partition.leader, partition.term = "n2", 2
+    # The cleanup stops it again.
+    monitor.stop()
+    assert (monitor.leaders, monitor.elections) == ({1: "n1"}, 0)
 
 
 def test_cluster_is_closed_even_if_healing_raises(target: FakeTarget, tmp_path: Path) -> None:
