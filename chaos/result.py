@@ -242,6 +242,7 @@ class ApplicationRequests:
     retried_by_sdk: int
     retried_by_application: int
     risky: int  # the failed requests that have a `risk`
+    risky_by_sdk: int = 0  # those that were certainly retried, unlike the ones that an identical request followed
     risky_retries: tuple[FailedRequest, ...]
     other_failures: tuple[FailedRequest, ...]
     # Sentences about the requests that could not be recorded.

@@ -28,8 +28,10 @@ def warnings(requests: ApplicationRequests) -> list[str]:
     if requests.count and not requests.failed_by_faults:
         which = "recorded requests" if requests.unseen else "requests"
         found.append(f"no fault made any of its {which} fail, so its error handling was not tested")
-    if requests.risky:
-        found.append(f"{counted(requests.risky, 'retry', 'retries')} repeated a write that may have been applied")
+    if requests.risky_by_sdk:
+        found.append(f"its SDK retried {counted(requests.risky_by_sdk, 'write')} that may already have been applied")
+    if count := requests.risky - requests.risky_by_sdk:
+        found.append(f"it may have retried {counted(count, 'write')} with an unknown outcome by itself")
     return found
 
 
@@ -41,9 +43,9 @@ def sentences(requests: ApplicationRequests) -> list[str]:
         found.append(f"The application followed {requests.retried_by_application:,} with an identical request.")
     if requests.during_faults:
         slowest = f"the slowest took {requests.slowest_during_faults_ms:,.0f} ms"
-        found.append(f"It had {counted(requests.during_faults, 'request')} in flight during a fault, and {slowest}.")
+        found.append(f"A fault was active during {requests.during_faults:,} of its requests, of which {slowest}.")
     else:
-        found.append("None of its requests was in flight during a fault.")
+        found.append("No fault was active during any of its requests.")
     return [*found, *requests.unseen]
 
 
@@ -51,7 +53,7 @@ def tables(
     requests: ApplicationRequests, faults: Sequence[FaultSpan], rows_max: int | None = None
 ) -> list[RequestTable]:
     lists = (
-        ("Retries of writes that may have been applied", requests.risky_retries[:rows_max], requests.risky),
+        ("Writes with an unknown outcome that were sent again", requests.risky_retries[:rows_max], requests.risky),
         (
             "Other failed requests" if requests.risky else "Failed requests",
             requests.other_failures[:rows_max],
@@ -75,7 +77,7 @@ def _row(failure: FailedRequest, faults: Sequence[FaultSpan]) -> tuple[str, ...]
 
 def _retry(failure: FailedRequest) -> str:
     if not failure.retried_by:
-        return "none"
+        return "none seen"
     by_sdk = failure.retried_by == "sdk"
     text = f"{'by the SDK' if by_sdk else 'identical request'} at {failure.retried_at_s:.2f} s"
     text += f": {failure.retry_error or 'succeeded'}"

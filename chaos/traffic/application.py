@@ -159,9 +159,10 @@ class Application(Traffic):
     def _calls(self, zero_s: float) -> list[list[Attempt]]:
         if self._grouped is None:
             attempts = self._balancer.attempts
-            self._grouped = calls_of(
-                [replace(one, began_s=one.began_s - zero_s, ended_s=one.ended_s - zero_s) for one in attempts]
-            )
+            # Shift the times in place, because a copy of a long run's attempts takes hundreds of megabytes.
+            for place, one in enumerate(attempts):
+                attempts[place] = replace(one, began_s=one.began_s - zero_s, ended_s=one.ended_s - zero_s)
+            self._grouped = calls_of(attempts)
         return self._grouped
 
     def measurements(self, zero_s: float) -> tuple[list[Sample], list[Total]]:

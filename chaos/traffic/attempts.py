@@ -10,7 +10,7 @@ import sys
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from itertools import zip_longest
+from itertools import pairwise, zip_longest
 from typing import Literal
 
 import orjson
@@ -21,6 +21,7 @@ from chaos.metrics import AFTERMATH_S
 from chaos.result import APPLICATION, ApplicationRequests, FailedRequest, FaultSpan, RetryRisk
 from chaos.traffic.repeats import is_cumulative
 from dynamo.errors import DynamoError
+from dynamo.partiql import Select
 from dynamo.throttling import THROTTLING_CODES
 from router.http.codings import decompress, request_codings
 from runtime.compression import TooLarge
@@ -36,6 +37,8 @@ RETRY_WINDOW_S = 30.0
 NO_ROUTER = "no router accepted the connection"
 CONNECTION_LOST = "the connection to the router was lost"
 ABANDONED = "the application stopped waiting"
+PARTIAL_BATCH = "part of the batch was not processed"
+_READS = ("Get", "BatchGet", "TransactGet", "Query", "Scan", "Search", "Describe", "List")
 
 
 @dataclass(slots=True)
@@ -79,10 +82,11 @@ class Attempt:
     fingerprint: int
     token: str
     is_cumulative: bool
+    is_read: bool
 
     @property
     def may_have_applied(self) -> bool:
-        return not self.error or self.outcome is CallOutcome.UNKNOWN
+        return not self.is_read and (not self.error or self.outcome is CallOutcome.UNKNOWN)
 
     def as_operation(self) -> Operation:
         times, is_throttled = (self.began_s, self.ended_s), self.error in THROTTLING_CODES
@@ -96,8 +100,9 @@ def attempt_of(request: Message, response: Message | str, ended_s: float, *, was
     if isinstance(response, str):
         outcome, error = CallOutcome.UNKNOWN if was_sent else CallOutcome.FAILED, response
     else:
-        outcome, error = _classify(response)
-    is_rejected = isinstance(response, Message) and response.status < 500
+        outcome, error = _classify(operation, response)
+    is_read = operation.startswith(_READS) or (bool(parts) and all(isinstance(one.statement, Select) for one in parts))
+    is_rejected = isinstance(response, Message) and 300 <= response.status < 500
     try:
         content = orjson.dumps(document, option=orjson.OPT_SORT_KEYS)
     except orjson.JSONEncodeError:  # nested too deeply
@@ -107,7 +112,7 @@ def attempt_of(request: Message, response: Message | str, ended_s: float, *, was
         ended_s=ended_s,
         operation=sys.intern(operation),
         tables=sys.intern(", ".join(sorted({part.table for part in parts} - {""}))[:NAME_CHARACTERS_MAX]),
-        outcome=outcome,
+        outcome=CallOutcome.FAILED if is_read and outcome is CallOutcome.UNKNOWN else outcome,
         error=error,
         was_sent=was_sent,
         is_transient=not is_rejected or error in (*THROTTLING_CODES, CONFLICT, CANCELLED, IN_PROGRESS),
@@ -116,18 +121,26 @@ def attempt_of(request: Message, response: Message | str, ended_s: float, *, was
         fingerprint=hash((operation, content)),
         token=token[:NAME_CHARACTERS_MAX],
         is_cumulative=is_cumulative(operation, parts),
+        is_read=is_read,
     )
 
 
-def _classify(response: Message) -> tuple[CallOutcome, str]:
+def _classify(operation: str, response: Message) -> tuple[CallOutcome, str]:
     if response.status < 300:
-        return CallOutcome.OK, ""
+        is_partial = operation.startswith("Batch") and _is_partial(response.document())
+        return (CallOutcome.UNKNOWN, PARTIAL_BATCH) if is_partial else (CallOutcome.OK, "")
     document = response.document()
     code = as_text(document.get("__type")).rpartition("#")[2] or f"HTTP status {response.status}"
     reasons = {as_text(as_object(reason).get("Code")) for reason in as_list(document.get("CancellationReasons"))}
     if code in (CONDITION_FAILED, "DuplicateItemException") or "ConditionalCheckFailed" in reasons:
         return CallOutcome.OK, code
     return CallOutcome.UNKNOWN if code in ("InternalServerError", IN_PROGRESS) else CallOutcome.FAILED, code
+
+
+def _is_partial(batch: Json) -> bool:
+    codes = {as_object(as_object(one).get("Error")).get("Code") for one in as_list(batch.get("Responses"))}
+    has_errors = bool(codes - {None, "ConditionalCheckFailed", "DuplicateItem"})
+    return has_errors or bool(batch.get("UnprocessedItems") or batch.get("UnprocessedKeys"))
 
 
 def calls_of(attempts: Sequence[Attempt]) -> list[list[Attempt]]:
@@ -138,7 +151,8 @@ def calls_of(attempts: Sequence[Attempt]) -> list[list[Attempt]]:
         if attempt.invocation_id and not attempt.is_first and (earlier := by_id.get(attempt.invocation_id)):
             if earlier[-1].outcome is CallOutcome.OK:
                 # The response was passed on just as the application gave up.
-                earlier[-1] = replace(earlier[-1], outcome=CallOutcome.UNKNOWN, error=ABANDONED, is_transient=True)
+                outcome = CallOutcome.UNKNOWN if earlier[-1].may_have_applied else CallOutcome.FAILED
+                earlier[-1] = replace(earlier[-1], outcome=outcome, error=ABANDONED, is_transient=True)
             earlier.append(attempt)
         else:
             by_id[attempt.invocation_id] = [attempt]
@@ -146,16 +160,16 @@ def calls_of(attempts: Sequence[Attempt]) -> list[list[Attempt]]:
     calls = []
     failed: dict[int, list[list[Attempt]]] = defaultdict(list)
     for invocation in invocations:
-        began_s, waiting = invocation[0].began_s, failed[invocation[-1].fingerprint]
+        began_s, fingerprint = invocation[0].began_s, invocation[-1].fingerprint
+        waiting = failed.get(fingerprint, [])
         waiting[:] = [call for call in waiting if began_s - call[-1].ended_s <= RETRY_WINDOW_S]
-        call = next((call for call in waiting if call[-1].ended_s <= began_s), [])
-        if call:
+        if call := next((call for call in waiting if call[-1].ended_s <= began_s), None):
             waiting.remove(call)
+            call += invocation
         else:
-            calls.append(call)
-        call += invocation
+            calls.append(call := invocation)
         if call[-1].outcome is not CallOutcome.OK:
-            waiting.append(call)
+            failed[fingerprint].append(call)
     return calls
 
 
@@ -163,14 +177,16 @@ def summarize(calls: Sequence[Sequence[Attempt]], faults: Sequence[FaultSpan]) -
     """List the failed attempts with their retries and faults. All times must be on the run's clock."""
     failures, caused = [], 0
     for call in calls:
+        executed = [place for place, one in enumerate(call) if one.outcome is not CallOutcome.FAILED]
+        risks = {first: _risk(call[first], call[second]) for first, second in pairwise(executed)}
         for place, (attempt, retry) in enumerate(zip_longest(call, call[1:])):
             if attempt.outcome is not CallOutcome.OK:
                 active = _faults_of(attempt, faults)
-                failures.append(_failure(attempt, retry, active, _risk(call, place)))
+                failures.append(_failure(attempt, retry, active, risks.get(place, "")))
                 caused += any(attempt.is_transient or faults[number].name == "request" for number in active)
     failures.sort(key=lambda failure: failure.at_s)
-    # "applied twice" sorts first, so that it is the last to be left out.
-    risky = sorted((failure for failure in failures if failure.risk), key=lambda failure: failure.risk)
+    # The SDK's retries and "applied twice" sort first, so that they are the last to be left out.
+    risky = sorted((one for one in failures if one.risk), key=lambda one: (one.retried_by != "sdk", one.risk))
     during = [
         attempt.ended_s - attempt.began_s
         for call in calls
@@ -186,6 +202,7 @@ def summarize(calls: Sequence[Sequence[Attempt]], faults: Sequence[FaultSpan]) -
         retried_by_sdk=sum(failure.retried_by == "sdk" for failure in failures),
         retried_by_application=sum(failure.retried_by == "application" for failure in failures),
         risky=len(risky),
+        risky_by_sdk=sum(failure.retried_by == "sdk" for failure in risky),
         risky_retries=tuple(risky[:LISTED_MAX]),
         other_failures=tuple([failure for failure in failures if not failure.risk][:LISTED_MAX]),
     )
@@ -198,17 +215,13 @@ def _faults_of(attempt: Attempt, faults: Sequence[FaultSpan]) -> tuple[int, ...]
     return tuple(number for number, ended_s in begun.items() if ended_s >= since_s)
 
 
-def _risk(call: Sequence[Attempt], place: int) -> RetryRisk:
-    first = call[place]
-    if first.may_have_applied:
-        for retry in call[place + 1 :]:
-            if first.token and retry.token == first.token:
-                continue
-            if retry.is_cumulative and retry.may_have_applied:
-                return "applied twice"
-            if retry.outcome is CallOutcome.OK and retry.error:
-                return "condition failed"
-    return ""
+def _risk(first: Attempt, retry: Attempt) -> RetryRisk:
+    """`retry` is the next attempt of the call that was not refused."""
+    if not first.may_have_applied or (first.token and retry.token == first.token):
+        return ""
+    if not retry.may_have_applied:
+        return "condition failed"
+    return "applied twice" if retry.is_cumulative else ""
 
 
 def _failure(attempt: Attempt, retry: Attempt | None, faults: tuple[int, ...], risk: RetryRisk) -> FailedRequest:

@@ -49,23 +49,23 @@ class _Reader:
 
     def __init__(self, on_complete: Callable[[], None] = lambda: None) -> None:
         self.messages: deque[Message] = deque()
-        self._current = Message(0.0)
+        self.current = Message(0.0, is_complete=True)
         self._on_complete = on_complete
 
     def on_message_begin(self) -> None:
-        self._current = Message(time.monotonic())
-        self.messages.append(self._current)
+        self.current = Message(time.monotonic())
+        self.messages.append(self.current)
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        if len(self._current.headers) < HEADERS_MAX:
-            self._current.headers[name.lower()] = value
+        if len(self.current.headers) < HEADERS_MAX:
+            self.current.headers[name.lower()] = value
 
     def on_body(self, data: bytes) -> None:
-        if len(self._current.body) < BODY_BYTES_MAX:
-            self._current.body += data
+        if len(self.current.body) < BODY_BYTES_MAX:
+            self.current.body += data
 
     def on_message_complete(self) -> None:
-        self._current.is_complete = True
+        self.current.is_complete = True
         self._on_complete()
 
 
@@ -80,6 +80,8 @@ class _Client(asyncio.Protocol):
         self._request_parser = httptools.HttpRequestParser(self._requests)
         self._response_parser = httptools.HttpResponseParser(self._responses)
         self._is_readable = self._is_reusable = True
+        # Whether the rest of a request is being discarded, because the router has rejected it and disconnected.
+        self._is_draining = False
         self._router: asyncio.Transport | None = None
         self._connecting: asyncio.Task[None] | None = None
         self._unsent = bytearray()
@@ -89,13 +91,15 @@ class _Client(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         self._parse(self._request_parser, data)
-        if self._router is not None:
+        if self._is_draining:
+            self.router_lost()
+        elif self._router is not None:
             self._router.write(data)
-            return
-        self._unsent += data
-        if len(self._unsent) > BODY_BYTES_MAX:
-            self.transport.pause_reading()
-        self._connecting = self._connecting or asyncio.create_task(self._connect())
+        else:
+            self._unsent += data
+            if len(self._unsent) > BODY_BYTES_MAX:
+                self.transport.pause_reading()
+            self._connecting = self._connecting or asyncio.create_task(self._connect())
 
     def connection_lost(self, _error: Exception | None) -> None:
         self._end(ABANDONED)
@@ -133,7 +137,12 @@ class _Client(asyncio.Protocol):
             self._parse(self._response_parser, data)
 
     def router_lost(self) -> None:
-        if self._requests.messages or not (self._is_reusable and self._is_readable):
+        is_idle = self._is_readable and not self._requests.messages
+        if is_idle and not self._requests.current.is_complete:
+            # Closing now would reset the connection, and the application would never read the response.
+            self._is_draining = True
+            self.transport.resume_reading()
+        elif self._is_draining or not (is_idle and self._is_reusable):
             self._end(CONNECTION_LOST)
         self._router = None
 

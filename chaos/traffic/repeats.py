@@ -58,8 +58,8 @@ class _Write:
             case nodes.RemoveAction(path):
                 # The next element takes the place of a removed one.
                 return isinstance(path.elements[-1], int)
-            case nodes.SetAction(path, nodes.Call("if_not_exists", (first, nodes.Value()))) if first == path:
-                return False
+            case nodes.SetAction(value=nodes.Call("if_not_exists", (nodes.Path() as first, nodes.Value()))):
+                return self._action_on(first) not in (action, None)
             case nodes.SetAction(value=value):
                 return self._reads_own_result(value)
         return False

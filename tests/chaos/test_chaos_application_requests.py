@@ -71,6 +71,7 @@ def summary(*sent: Attempt) -> ApplicationRequests:
         ("SET #n = n + :one", "", True),
         ("SET n = if_not_exists(n, :one) + :one", "", True),
         ("SET n = if_not_exists(n, :one)", "", False),
+        ("SET n = if_not_exists(#n, :one)", "", False),
         ("SET n = m + :one", "", False),
         ("SET l = list_append(l, :list)", "", True),
         ("REMOVE l[0]", "", True),
@@ -138,11 +139,51 @@ def test_sdk_retry_is_matched_by_its_id_and_not_with_another_threads_identical_r
         ([error("ServiceUnavailable", 503), SUCCESS], []),
         ([NO_ROUTER, SUCCESS], []),
         ([CONNECTION_LOST, error("ThrottlingException")], []),
+        ([error("ConditionalCheckFailedException")] * 2, []),
     ],
 )
 def test_retry_is_risky_only_after_an_unknown_outcome(responses: list[Message | str], risks: list[str]) -> None:
     found = summary(*(attempt(number, response, sdk=("a", number)) for number, response in enumerate(responses, 1)))
     assert [retry.risk for retry in found.risky_retries] == risks
+
+
+def test_identical_requests_are_counted_apart_from_the_sdks_retries() -> None:
+    by_sdk = attempt(11, CONNECTION_LOST, sdk=("a", 1)), attempt(12, sdk=("a", 2))
+    found = summary(attempt(10, CONNECTION_LOST), attempt(10.5), *by_sdk)
+    assert (found.risky, found.risky_by_sdk) == (2, 1)
+    assert [retry.retried_by for retry in found.risky_retries] == ["sdk", "application"]
+
+
+def batch_response(document: dict[str, Any]) -> Message:
+    return Message(0, body=bytearray(json.dumps(document).encode()), status=200)
+
+
+@pytest.mark.parametrize(
+    ("operation", "body", "response", "outcomes"),
+    [
+        ("GetItem", {}, CONNECTION_LOST, ["refused"]),
+        ("DescribeTable", {}, ABANDONED, ["refused"]),
+        ("ExecuteStatement", {"Statement": "SELECT * FROM counters"}, error("InternalServerError", 500), ["refused"]),
+        ("ExecuteStatement", STATEMENT, CONNECTION_LOST, ["unknown"]),
+        ("CreateTable", {}, CONNECTION_LOST, ["unknown"]),
+        ("BatchWriteItem", {}, batch_response({"UnprocessedItems": {}}), []),
+        ("BatchWriteItem", {}, batch_response({"UnprocessedItems": {"t": [{}]}}), ["unknown"]),
+        ("BatchGetItem", {}, batch_response({"UnprocessedKeys": {"t": {"Keys": [{}]}}}), ["refused"]),
+        ("BatchExecuteStatement", {}, batch_response({"Responses": [{"Error": {"Code": "DuplicateItem"}}, {}]}), []),
+        (
+            "BatchExecuteStatement",
+            {"Statements": [STATEMENT, STATEMENT]},
+            batch_response({"Responses": [{}, {"Error": {"Code": "ThrottlingError"}}]}),
+            ["unknown"],
+        ),
+    ],
+)
+def test_lost_request_or_partial_batch_has_an_unknown_outcome_only_if_it_writes(
+    operation: str, body: dict[str, Any], response: Message | str, outcomes: list[str]
+) -> None:
+    found = summary(attempt(11, response, body, operation))
+    assert [failure.outcome for failure in found.other_failures] == outcomes
+    assert found.failed_by_faults == len(outcomes)
 
 
 @pytest.mark.parametrize(("second_token", "risky"), [("first", 0), ("second", 1)])
@@ -271,6 +312,23 @@ def test_balancer_records_requests_that_were_lost_abandoned_or_never_sent() -> N
                 assert await reader.read() == b""
         recorded = [(attempt.operation, attempt.tables, attempt.error) for attempt in fake.balancer.attempts]
         assert recorded == [("Die", "t", CONNECTION_LOST), ("Hang", "t", ABANDONED), ("GetItem", "t", NO_ROUTER)]
+
+    asyncio.run(run())
+
+
+def test_early_response_reaches_an_application_that_is_still_sending() -> None:
+    async def run() -> None:
+        async with routers() as fake:
+            reader, writer = await asyncio.open_connection(HOST, fake.port)
+            with closing(writer):
+                writer.write(b"POST / HTTP/1.1\r\nContent-Length: 4\r\n\r\n")
+                await port_in_response(reader)
+                async with fake.request("GetItem") as other:
+                    await port_in_response(other)
+                # Had the balancer closed the connection with the router's, the rest would cause a reset.
+                assert not reader.at_eof()
+                writer.write(b"rest")
+                assert await reader.read(1) == b""
 
     asyncio.run(run())
 

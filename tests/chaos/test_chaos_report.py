@@ -17,7 +17,7 @@ import plotly.graph_objects
 import pytest
 from in_process_cli import run_trizone
 
-from chaos.report import figures, render
+from chaos.report import application, figures, render
 from chaos.report.page import gap_rows, status_of
 from chaos.result import (
     FORMAT,
@@ -351,11 +351,18 @@ def test_failed_application_comes_first_and_is_not_a_correctness_failure(tmp_pat
         assert "not tested" not in text
 
 
+@pytest.mark.parametrize(("by_sdk", "warning"), [(2, "its SDK retried 2 writes"), (0, "it may have retried 2 writes")])
+def test_identical_request_is_not_reported_as_a_certain_retry(by_sdk: int, warning: str) -> None:
+    requests = replace(UNTOUCHED, failed=2, failed_by_faults=2, risky=2, risky_by_sdk=by_sdk)
+    (found,) = application.warnings(requests)
+    assert found.startswith(warning)
+
+
 def test_report_says_if_no_fault_touched_the_application(tmp_path: Path) -> None:
     verdicts = (Verdict(name="application", held=True, detail="exit status 0"), *RESULT.verdicts)
     for text in printed_and_rendered(replace(RESULT, application=UNTOUCHED, verdicts=verdicts), tmp_path):
         assert "no fault made any of its requests fail" in text
-        assert "None of its requests was in flight during a fault" in text
+        assert "No fault was active during any of its requests" in text
 
 
 def test_correct_but_slow_run_is_not_reported_as_failed(tmp_path: Path) -> None:
