@@ -31,7 +31,7 @@ def warnings(requests: ApplicationRequests) -> list[str]:
     if requests.risky_by_sdk:
         found.append(f"its SDK retried {counted(requests.risky_by_sdk, 'write')} that may already have been applied")
     if count := requests.risky - requests.risky_by_sdk:
-        found.append(f"it may have retried {counted(count, 'write')} with an unknown outcome by itself")
+        found.append(f"it repeated {counted(count, 'write')} with an unknown outcome, possibly as a retry")
     return found
 
 

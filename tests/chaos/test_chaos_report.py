@@ -351,7 +351,7 @@ def test_failed_application_comes_first_and_is_not_a_correctness_failure(tmp_pat
         assert "not tested" not in text
 
 
-@pytest.mark.parametrize(("by_sdk", "warning"), [(2, "its SDK retried 2 writes"), (0, "it may have retried 2 writes")])
+@pytest.mark.parametrize(("by_sdk", "warning"), [(2, "its SDK retried 2 writes"), (0, "it repeated 2 writes")])
 def test_identical_request_is_not_reported_as_a_certain_retry(by_sdk: int, warning: str) -> None:
     requests = replace(UNTOUCHED, failed=2, failed_by_faults=2, risky=2, risky_by_sdk=by_sdk)
     (found,) = application.warnings(requests)
