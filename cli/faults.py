@@ -10,7 +10,7 @@ import inspect
 import json
 import secrets
 import signal
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from functools import partial
 from itertools import product
@@ -124,7 +124,12 @@ def _inject(folder: ClusterFolder, kind: Fault, values: Arguments) -> None:
         _await_outage([local[name] for name in accepted if name in local], kind.name, rules)
         pause = Pause(kind.name, next(iter(rules.values()))[0].ttl_ms) if kind.name in OUTAGES else None
         faults = [outage("node", name, pause, is_silent=False) for name in accepted]
-    _announce(folder, faults)
+    for one in faults:
+        say(one.line)
+    if kind.name == "kill":
+        say(f"restart it with: {' && '.join(folder.command(f'start {name}') for name in accepted)}")
+    else:
+        say(f"clear it with: {folder.command('fault clear')}")
 
 
 def _await_outage(records: Sequence[ProcessRecord], kind: str, rules: RulesByNode) -> None:
@@ -134,12 +139,6 @@ def _await_outage(records: Sequence[ProcessRecord], kind: str, rules: RulesByNod
     for record in records:
         while SystemClock.monotonic() < until_s and record.is_alive and (kind == "kill" or not pause_of(record.pid)):
             wait_for_end([record], OUTAGE_POLL_S)
-
-
-def _announce(folder: ClusterFolder, faults: Iterable[ActiveFault]) -> None:
-    for one in faults:
-        say(one.line)
-    say(f"clear it with: {folder.command('fault clear')}")
 
 
 def _add_command(kind: Fault) -> None:
@@ -190,7 +189,9 @@ def _add_request_rule(folder: ClusterFolder, values: Arguments) -> None:
     with closing(RequestFaults(folder)) as faults:
         rule_id = faults.add(request_rule(values))
     rules = {router: response["rules"] for router, response in faults.added.items()}
-    _announce(folder, (one for one in request_faults(rules) if one.id == rule_id))
+    for one in (one for one in request_faults(rules) if one.id == rule_id):
+        say(_in_region(values["region"] if values["region"] in folder.regions() else "", one.line))
+    say(f"clear it with: {folder.command('fault clear')}")
 
 
 def _inspect(root: ClusterFolder) -> list[tuple[str, ClusterFolder, Inspection]]:

@@ -65,9 +65,10 @@ from wire.http2.client import TLS_ERROR
 from wire.tls import CertificateProblem
 
 
-def _warnings(folder: ClusterFolder, settings: ClusterSettings, found: ClusterStatus) -> dict[str, list[str]]:
+def _warnings(folder: ClusterFolder, seen: Inspection) -> dict[str, list[str]]:
     """Collect the routers' warnings. Routers that are not serving are skipped, because they would delay the status."""
-    serving = [settings.router(router.id) for router in found.routers if router.takes_writes]
+    settings, found = seen.settings, seen.status
+    serving = [settings.router(router.router_id) for router in seen.routers if router.takes_writes]
     reports = background_warnings(settings, serving[0], found.cluster_id, folder.option) if serving else {}
     ready = [settings.router(router.id) for router in found.routers if router.ready]
     return reports | {"access": access_warnings(settings, ready, found.cluster_id)}
@@ -132,7 +133,7 @@ def _report(root: ClusterFolder, *, as_json: bool) -> bool:
         seen = inspect_cluster(folder, rechecks=True)
         settings, found, statuses = seen.settings, seen.status, seen.statuses
         encryption, notes, key_warnings, encrypting = _encryption(folder, seen)
-        by_report = _warnings(folder, settings, found)
+        by_report = _warnings(folder, seen)
         warnings = [line for lines in by_report.values() for line in lines] + [*key_warnings, *seen.report.gaps]
         warnings += [problem.text for problem in (*space_problems(statuses), *link_problems(statuses))]
         warnings += [problem.text for problem in (*hung_disk_problems(statuses), *slow_problems(statuses))]

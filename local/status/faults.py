@@ -22,7 +22,7 @@ from topology.base.addresses import join_address, split_address
 from topology.settings.certificates import operator_certificates
 from topology.settings.cluster import ClusterSettings
 from topology.status.fault_links import Network
-from topology.status.faults import ActiveFault, injected_faults, outage
+from topology.status.faults import ActiveFault, failing_routers, injected_faults, outage
 from wire.channels import TIMED_OUT
 from wire.data_pb2 import NodeStatus
 from wire.http2.client import TLS_ERROR
@@ -74,13 +74,14 @@ def fault_report(
             with suppress(CommandError), fault_client(folder, addresses[status.node_id]) as client:
                 status.active_faults.extend(client.describe().faults)
     network = Network({node.id: node.az for node in found.nodes}, settings.routing_zones)
-    failing = frozenset(name for name, some in rules.items() if any(rule.get("fails_every_write") for rule in some))
-    return FaultReport([*_outages(found), *injected_faults(network, statuses, rules)], sorted(gaps), failing)
+    faults = [*_outages(found), *injected_faults(network, statuses, rules)]
+    return FaultReport(faults, sorted(gaps), failing_routers(rules))
 
 
 def _outages(found: ClusterStatus) -> Iterator[ActiveFault]:
     absent: dict[str, Sequence[NodeRow | RouterRow | CacheNodeRow]] = {
-        "node": [node for node in found.nodes if not (node.up or node.retired)],
+        # The cluster does not need a retired node, which is therefore listed only while its process is running.
+        "node": [node for node in found.nodes if not node.up and (node.pid or not node.retired)],
         "router": [router for router in found.routers if not router.responds],
         "cache node": [node for node in found.cache_nodes if not node.up],
     }

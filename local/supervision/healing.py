@@ -29,19 +29,24 @@ class Healer:
 
     def __init__(self, folder: ClusterFolder, seen: Inspection, only: Collection[str], stops: StopRequests) -> None:
         self._folder, self._seen, self._only, self._stops = folder, seen, only, stops
-        # Every fault that was seen, by id.
-        self._found = {fault.id: fault for fault in self._remaining}
         # The nodes whose rules were cleared.
         self.cleared: list[str] = []
         # Why a process or a delay could not be healed, by its id.
         self._errors: dict[str, str] = {}
         # Region links that were healed only at this cluster's end.
         self._half_healed: list[ActiveFault] = []
+        # Every fault that was seen, by id.
+        self._found: dict[str, ActiveFault] = {}
+        self._note_faults()
 
     @property
     def _remaining(self) -> list[ActiveFault]:
-        faults = (*self._seen.report.faults, *self._half_healed)
-        return [one for one in faults if not self._only or set(_holders(one)) & set(self._only)]
+        return [one for one in (*self._seen.report.faults, *self._half_healed) if one.id in self._found]
+
+    def _note_faults(self) -> None:
+        for fault in self._seen.report.faults:
+            if not self._only or set(_holders(fault)) & set(self._only):
+                self._found.setdefault(fault.id, fault)
 
     def healed(self) -> list[str]:
         active = {fault.id for fault in self._remaining}
@@ -57,17 +62,19 @@ class Healer:
 
     def heal_processes(self) -> None:
         """Resume and start processes, and clear their rules."""
-        table = ProcessTable(self._folder.run_path)
-        for record in table.live(self._absent(OUTAGES)):
+        absent, down = self._absent(OUTAGES), self._absent([DOWN])
+        for record in ProcessTable(self._folder.run_path).live(absent):
             resume(record.pid)
-        down = self._absent([DOWN])
+        parts = [part for fault in self._remaining for part in fault.parts]
         for node in self._seen.status.nodes:
-            is_wanted = node.id in self._only or not (self._only or (node.retired and not node.up))
-            can_have_rules = node.fault_injection if node.up else self._seen.settings.fault_injection.enabled
-            if is_wanted and can_have_rules and node.id not in down:
+            is_wanted = node.id in self._only or not self._only
+            # The other end of a wanted node's link has a rule too.
+            ids = [] if is_wanted else [part.id for part in parts if part.process == node.id]
+            was_paused = node.id in absent and node.id not in down and self._seen.settings.fault_injection.enabled
+            if (is_wanted or ids) and (node.fault_injection or was_paused):
                 with self._noting(node.id), fault_client(self._folder, node.address) as client:
-                    client.clear()
-                    self.cleared.append(node.id)
+                    client.clear(ids)
+                    self.cleared += [node.id] if is_wanted else []
         self._start(down)
         if not self._only and self._seen.settings.fault_injection.enabled:
             routers = (router.id for router in self._seen.status.routers if router.responds)
@@ -100,7 +107,7 @@ class Healer:
 
     def _inspect(self) -> None:
         self._seen = inspect_cluster(self._folder)
-        self._found |= {fault.id: fault for fault in self._remaining if fault.id not in self._found}
+        self._note_faults()
 
     def _start(self, names: Sequence[str]) -> None:
         # A process that has never run here belongs to a container or to another machine.

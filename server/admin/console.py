@@ -149,12 +149,12 @@ class RouterConsole:
         )
         checks = checks_of(core.cluster, mappings) | {"dax": self.dax.problems}
         problems = ProblemReader(checks, asyncio.get_running_loop())
-        faults = FaultList(settings, identity.router_id, identity.folder, credentials, self.request_faults, self.dax)
+        self._faults = FaultList(identity.router_id, identity.folder, credentials, self.request_faults, self.dax)
         self._delays = DelayBridge(core.cluster, wait_s)
         self._load = load = Load(request_log or operations, core.counts, self.own_region, self._clock)
         self._restarter = Restarter(identity.folder)
         snapshots = ClusterSnapshots(
-            self._context, problems, faults, load, self.cluster_id, self._process_id, self._clock
+            self._context, problems, self._faults, load, self.cluster_id, self._process_id, self._clock
         )
         self._feed = Feed(snapshots, self._clock)
         self._backups = BackupBridge(core.cluster, wait_s)
@@ -241,6 +241,7 @@ class RouterConsole:
             token = self._fault_token
         if not token:
             raise Refusal(HTTPStatus.UNAUTHORIZED, "the cluster's fault token is required")
+        self._context.update_routers()
         try:
             done = self._apply(request, token)
         except InvalidFault as error:
@@ -272,7 +273,9 @@ class RouterConsole:
                 raise InvalidFault(f"node {node!r} does not exist in this cluster")
             return {node: self._restart(node)}
         states = node_states(layout)
-        needed = {node for node in members if states.get(node) not in ("drained", "leaving")}
+        needed = {
+            node for node in members if states.get(node) not in ("drained", "leaving") or self._faults.pause_of(node)
+        }
         done = self._heal_processes(heal, needed)
         done |= self._heal_processes(
             partial(self._command_routers, {"command": "clear", "token": token}), targets.routers
@@ -296,7 +299,7 @@ class RouterConsole:
         """Change the rules for single requests on all routers. Returns each router's error, or ""."""
         self.request_faults.command(command)
         own, credentials = self._context.router_id, self._context.credentials
-        others = [router for router in self._context.settings.routers if router.id != own]
+        others = self._context.other_routers
         return {own: ""} | {router.id: forward_rule_command(router, credentials, command) for router in others}
 
     def close(self) -> None:

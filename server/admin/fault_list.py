@@ -15,38 +15,45 @@ from server.admin.cluster_view import SILENT, UP
 from server.admin.dax import DaxBridge
 from server.admin.request_faults import RequestFaultBridge
 from server.admin.routers import RouterCredentials, RouterReader, fetch_rules
-from topology.settings.cluster import ClusterSettings
+from topology.settings.cluster import RouterSettings
 from topology.status.fault_links import Network
-from topology.status.faults import ActiveFault, injected_faults, outage
+from topology.status.faults import ActiveFault, failing_routers, injected_faults, outage
 from wire.channels import TIMED_OUT
 from wire.data_pb2 import NodeStatus
 from wire.router_health import OWN_REASONS, RouterHealth
 
 
 class FaultList:
-    """Not thread-safe."""
+    """Only `pause_of` is thread-safe."""
 
     def __init__(
-        self,
-        settings: ClusterSettings,
-        router_id: str,
-        folder: Path,
-        credentials: RouterCredentials,
-        rules: RequestFaultBridge,
-        dax: DaxBridge,
+        self, router_id: str, folder: Path, credentials: RouterCredentials, rules: RequestFaultBridge, dax: DaxBridge
     ) -> None:
         self._router_id, self._folder, self._own_rules, self._dax = router_id, folder, rules, dax
-        others = [router for router in settings.routers if router.id != router_id and rules.fault_token]
-        self.routers = RouterReader(others, partial(fetch_rules, credentials=credentials, token=rules.fault_token))
+        self._routers = RouterReader(partial(fetch_rules, credentials=credentials, token=rules.fault_token))
+        # The routers on which a request fault fails every write, as of the last call of `injected`.
+        self.failing_routers: frozenset[str] = frozenset()
+
+    def poll(self, other_routers: Sequence[RouterSettings]) -> None:
+        self._routers.poll(other_routers if self._own_rules.fault_token else ())
+
+    def close(self) -> None:
+        self._routers.close()
 
     def injected(self, network: Network, statuses: Sequence[NodeStatus]) -> list[ActiveFault]:
-        self.routers.read()
-        return injected_faults(network, statuses, {self._router_id: self._own_rules.rules(), **self.routers.latest})
+        self._routers.read()
+        rules = {self._router_id: self._own_rules.rules(), **self._routers.latest}
+        self.failing_routers = failing_routers(rules)
+        return injected_faults(network, statuses, rules)
 
     def outages(self, nodes: Sequence[Json], routers: Mapping[str, RouterHealth]) -> Iterator[ActiveFault]:
         """`nodes` come from cluster_view.node_of."""
         silent = {
-            "node": {one["id"]: one["state"] == SILENT for one in nodes if one["state"] != UP and not one["retired"]},
+            "node": {
+                one["id"]: one["state"] == SILENT
+                for one in nodes
+                if one["state"] != UP and (not one["retired"] or self.pause_of(one["id"]))
+            },
             "router": {
                 name: one.reason in (TIMED_OUT, "no response yet")
                 for name, one in routers.items()
@@ -56,9 +63,9 @@ class FaultList:
         }
         for role, processes in silent.items():
             for name, is_silent in processes.items():
-                yield outage(role, name, self._pause_of(name) if is_silent else None, is_silent=is_silent)
+                yield outage(role, name, self.pause_of(name) if is_silent else None, is_silent=is_silent)
 
-    def _pause_of(self, name: str) -> Pause | None:
+    def pause_of(self, name: str) -> Pause | None:
         with suppress(OSError, ValueError, KeyError, TypeError):
             return pause_of(orjson.loads((self._folder / "run" / f"{name}.pid").read_bytes())["pid"])
         return None

@@ -73,9 +73,8 @@ def forward_rule_command(router: RouterSettings, credentials: RouterCredentials,
 class RouterReader(Generic[Report]):
     """Polls other routers for a report, with one request in flight to each. Not thread-safe."""
 
-    def __init__(self, routers: Sequence[RouterSettings], fetch: Callable[[RouterSettings], Report]) -> None:
+    def __init__(self, fetch: Callable[[RouterSettings], Report]) -> None:
         self._fetch = fetch
-        self._routers = list(routers)[: limits.ROUTERS_POLLED_MAX]
         self._in_flight: dict[str, Future[Report]] = {}
         self._new: list[Future[Report]] = []
         # The latest report of each router, unless its last request failed.
@@ -85,11 +84,14 @@ class RouterReader(Generic[Report]):
         # The pool starts its threads on demand, so a cluster with one router has none.
         self._pool = ThreadPoolExecutor(limits.ROUTERS_POLLED_MAX, "console-routers")
 
-    def poll(self) -> None:
-        """Send a request to each router that has none in flight."""
+    def poll(self, routers: Sequence[RouterSettings]) -> None:
+        """Send a request to each router that has none in flight, and forget all other routers."""
+        names = {router.id for router in routers}
+        self.silent &= names
+        self.latest = {name: report for name, report in self.latest.items() if name in names}
         new = {
             router.id: self._pool.submit(self._fetch, router)
-            for router in self._routers
+            for router in routers[: limits.ROUTERS_POLLED_MAX]
             if router.id not in self._in_flight
         }
         self._in_flight |= new
@@ -119,18 +121,18 @@ class HealthReader:
     Even the local router is polled over HTTP, so that all consoles show the same result for it.
     """
 
-    def __init__(self, routers: Sequence[RouterSettings], cluster_id: str, credentials: RouterCredentials) -> None:
+    def __init__(self, cluster_id: str, credentials: RouterCredentials) -> None:
         self._credentials = credentials
-        self._routers = list(routers)
+        self._routers: Sequence[RouterSettings] = ()
         self._cluster_id = cluster_id
         self._in_flight: dict[str, Future[RouterHealth]] = {}
         self._new: list[Future[RouterHealth]] = []
         self._latest: dict[str, RouterHealth] = {}
-        self._pool = ThreadPoolExecutor(min(len(self._routers), limits.ROUTERS_POLLED_MAX), "console-health")
+        self._pool = ThreadPoolExecutor(limits.ROUTERS_POLLED_MAX, "console-health")
 
-    def poll(self) -> None:
+    def poll(self, routers: Sequence[RouterSettings]) -> None:
         """Send a request to each router that has none in flight."""
-        self._new = []
+        self._routers, self._new = routers, []
         for router in self._routers:
             if router.id not in self._in_flight:
                 future = self._pool.submit(self._fetch_health, router)

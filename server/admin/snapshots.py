@@ -9,6 +9,7 @@ from __future__ import annotations
 import shlex
 import sys
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import asdict, replace
 from functools import partial
 from pathlib import Path
@@ -40,10 +41,10 @@ from server.admin.traffic import Traffic, read_counters
 from server.admin.triggers import stream_sizes
 from server.core import RouterCore
 from topology.placement import balance
-from topology.settings.cluster import ClusterSettings
+from topology.settings.cluster import ClusterSettings, RouterSettings
 from topology.status import node_progress
 from topology.status.fault_links import Network
-from topology.status.faults import REQUEST
+from topology.status.faults import FAILS_WRITES, REQUEST
 from topology.status.health import ClusterHealth, full_disks
 from topology.status.problems import (
     Problem,
@@ -68,11 +69,26 @@ class RouterContext:
     ) -> None:
         self.credentials = credentials
         self.settings = settings
+        self._first_routers = settings.routers
         self.router_id = router_id
         self.core = core
         self._folder = folder
         # The newest catalog that a node has reported, or an empty one. The snapshot thread replaces it as a whole.
         self.layout = Catalog()
+
+    def update_routers(self) -> None:
+        """Follow `trizone router add` and `remove`, which record their changes in the cluster's directory."""
+        with suppress(OSError, ValueError):
+            record = orjson.loads((self._folder / "members.json").read_bytes())
+            added = map(RouterSettings.model_validate, record.get("added_routers", ()))
+            known = {router.id: router for router in (*self._first_routers, *added)}
+            removed = set(record.get("removed_routers", ())) - {self.router_id}
+            routers = tuple(router for name, router in known.items() if name not in removed)
+            self.settings = self.settings.model_copy(update={"routers": routers})
+
+    @property
+    def other_routers(self) -> list[RouterSettings]:
+        return [router for router in self.settings.routers if router.id != self.router_id]
 
     def targets(self) -> FaultTargets:
         """Return the routers and nodes. Nodes come from the newest catalog, or from the settings until there is one."""
@@ -139,15 +155,12 @@ class ClusterSnapshots:
         self._load = load
         self._process_id = process
         self._clock = clock
-        settings = context.settings
-        own = settings.router(context.router_id)
-        others = [router for router in settings.routers if router.id != own.id]
+        own = context.settings.router(context.router_id)
         self._states = StateReader(cluster_id, clock, context.credentials.certificates)
-        self._counters = RouterReader(others, partial(fetch_counters, credentials=context.credentials))
+        self._counters = RouterReader(partial(fetch_counters, credentials=context.credentials))
         # Poll this router at its bind address, because its host name may belong to a network that is cut off.
-        self._health = HealthReader(
-            [own.model_copy(update={"http_host": own.bind_host}), *others], cluster_id, context.credentials
-        )
+        self._own_router = own.model_copy(update={"http_host": own.bind_host})
+        self._health = HealthReader(cluster_id, context.credentials)
         self._traffic = Traffic()
         self._lag_history = LagHistory()
         self._history = History(own.id)
@@ -161,6 +174,7 @@ class ClusterSnapshots:
 
     def record(self) -> None:
         """Add to the history without building a snapshot. This skips the write check, which reads every partition."""
+        self._context.update_routers()
         self._observe(limits.RECORD_WAIT_S, limits.PROBLEM_INTERVAL_UNWATCHED_S)
 
     def _observe(
@@ -169,8 +183,8 @@ class ClusterSnapshots:
         """Add an observation to the history. Returns it with the node statuses and the problems of each view."""
         core = self._context.core
         targets = self._context.targets()
-        self._counters.poll()
-        self._faults.routers.poll()
+        self._counters.poll(self._context.other_routers)
+        self._faults.poll(self._context.other_routers)
         self._states.poll(targets.addresses, wait_s)
         snapshots = self._states.read()
         statuses = [one.status for one in snapshots.values() if one.status is not None]
@@ -204,11 +218,15 @@ class ClusterSnapshots:
 
     def take(self) -> bytes:
         """Poll all nodes and routers, and return a snapshot as JSON."""
+        self._context.update_routers()
         settings, copy = self._context.settings, self._context.core.copy
-        self._health.poll()
+        self._health.poll([self._own_router, *self._context.other_routers])
         seen, statuses, problems = self._observe(limits.SNAPSHOT_WAIT_S, limits.PROBLEM_INTERVAL_S)
-        full = full_disks(statuses)
-        health = {name: replace(one, reason=one.reason or full) for name, one in self._health.read().items()}
+        full, failing = full_disks(statuses), dict.fromkeys(self._faults.failing_routers, FAILS_WRITES)
+        health = {
+            name: replace(one, reason=one.reason or full or failing.get(name, ""))
+            for name, one in self._health.read().items()
+        }
         figures = ClusterHealth(
             nodes=sum(node["state"] == UP or not node["retired"] for node in seen.nodes),
             nodes_up=sum(node["state"] == UP for node in seen.nodes),
@@ -305,11 +323,12 @@ class ClusterSnapshots:
                 "reason": health[router.id].reason,
             }
             for router in self._context.settings.routers
+            if router.id in health
         ]
 
     def close(self) -> None:
         self._states.close()
         self._counters.close()
-        self._faults.routers.close()
+        self._faults.close()
         self._health.close()
         self._problems.close()

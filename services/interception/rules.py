@@ -113,7 +113,7 @@ class Rule(BaseModel):
             self.count and f"{'once' if self.count == 1 else f'{self.count:,} times'} per router",
         )
         text = ", ".join([" ".join(filter(None, words)), *(str(limit) for limit in limits if limit)])
-        return printable(re.sub("^a (?=[eiEI])", "an ", text))
+        return printable(re.sub("^a (?=[eiEIU])", "an ", text))
 
     @property
     def fails_every_write(self) -> bool:

@@ -122,6 +122,7 @@ def test_all_faults_are_healed_together(views: Views, healer: str) -> None:
     status = views.run("status")
     assert (status.code, "r1 fails every write because of a request fault" in status.out) == (1, True)
     assert status.out.count("us-west-1 is paused") == 1
+    wait_until(lambda: not views.snapshot()["takes_writes"], timeout_s=WAIT_S, what="the console agrees")
     # The paused node keeps this rule, and cannot report it.
     views.inject("fault clock n3 --drift-ppm 10")
     texts += [views.inject("fault pause n3 --for 60"), views.inject("fault kill n2"), "router r2 is down"]
@@ -151,3 +152,21 @@ def test_healing_names_a_node_that_it_cannot_start(views: Views, tmp_path: Path)
     (tmp_path / "log").rename(log)
     assert views.clear().returncode == 0
     views.require_clean()
+
+
+def test_clearing_one_node_heals_both_ends_of_its_links_and_nothing_else(views: Views) -> None:
+    cut, other = views.inject("fault cut n1 n2"), views.inject("fault slow-disk n2 --ms 5")
+    assert views.run("fault clear n1").out == f"healed: {cut}\ncleared faults on: n1\n"
+    views.wait_for([other])
+    assert views.heal_all() == {}
+
+
+def test_the_views_follow_changes_of_the_members(views: Views) -> None:
+    for words in ("router add", "router remove r2", "node add --az az-a", "node drain n4"):
+        assert (done := views.cluster.command(*words.split())).returncode == 0, done.stderr
+    views.wait_for([])
+    for heal in (views.clear, views.heal_all):
+        views.inject("kill r3")
+        views.wait_for([views.inject("fault pause n4 --for 60"), "router r3 is down"])
+        heal()
+        views.require_clean()

@@ -71,6 +71,9 @@ class ActiveFault:
 
     @property
     def line(self) -> str:
+        if self.kind == SILENT:
+            # The process may be paused for a limited time, but only on its own machine can that be seen.
+            return self.text
         left = "until healed" if self.ms_left is None else f"{math.ceil(self.ms_left / 1000)} s left"
         return f"{self.text} ({left})"
 
@@ -152,6 +155,11 @@ def _machine_text(node: str, fault: pb.MachineFault) -> str:
         drift_ppm and f"has a clock that runs {abs(drift_ppm) / 10_000:g} % {'fast' if drift_ppm > 0 else 'slow'}",
     )
     return f"node {node} {listed([str(text) for text in effects if text])}" if any(effects) else ""
+
+
+def failing_routers(rules: Mapping[str, Sequence[Json]]) -> frozenset[str]:
+    """Return the routers on which a request fault fails every write."""
+    return frozenset(name for name, some in rules.items() if any(rule.get("fails_every_write") for rule in some))
 
 
 def request_faults(rules: Mapping[str, Sequence[Json]]) -> Iterator[ActiveFault]:

@@ -11,7 +11,8 @@ const NODE_MARKS = {
 };
 
 // The same words as in `trizone status` and `trizone fault list`.
-export const timeLeft = ({ ms_left: msLeft }) => (msLeft === null ? " (until healed)" : ` (${Math.ceil(msLeft / 1000)} s left)`);
+export const timeLeft = ({ kind, ms_left: msLeft }) =>
+  (kind === "silent" ? "" : msLeft === null ? " (until healed)" : ` (${Math.ceil(msLeft / 1000)} s left)`);
 export const faultText = (fault) => fault.text + timeLeft(fault);
 
 export function routerText({ id, responds, reason }) {
