@@ -185,8 +185,9 @@ class Run:
             self._verdicts.append(
                 Verdict(name=SCHEDULE, held=False, decided=False, detail="; ".join(self._executor.missed))
             )
-        healed_s = max((span.ended_s for span in self._executor.spans()), default=0.0)
-        if self._executor.spans():
+        spans = self._executor.spans()
+        healed_s = max((span.ended_s for span in spans), default=0.0)
+        if spans:
             self._await_converged(healed_s)
         self._await(lambda: self._arena.now_s() >= self._scenario.seconds or self._has_exited(), "the scenario to end")
         if self._traffic is not None:

@@ -42,6 +42,10 @@ class RouterHealth:
     compiled: bool = False
 
     @property
+    def responds(self) -> bool:
+        return self.serves or self.reason in OWN_REASONS
+
+    @property
     def takes_writes(self) -> bool:
         """Whether a write to any partition would currently succeed through this router."""
         return self.serves and not self.reason

@@ -62,11 +62,12 @@ def partition_lines(result: PartitionComparison, command: Command) -> Iterator[s
         yield f"{title} at log index {index}" if index else title
     else:
         yield f"{title}: {result.reference} has the highest applied index ({index}) and is the reference"
+    names = Names(result.catalog)
     for name, found in result.replicas.items():
         if result.is_running and found.unknown and not found.differences:
             yield f"{name} NOT COMPARED: {'; '.join(found.unknown)}"
         else:
-            yield from _replica_lines(name, found, Names(result.catalog))
+            yield from _replica_lines(name, found, names)
         if found.is_outvoted:
             stop = f"`{command(f'stop {name}')}`, then " if result.is_running else ""
             rebuild = f"`{command(f'start {name} --rebuild')}`"

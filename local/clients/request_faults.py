@@ -56,15 +56,15 @@ class RequestFaults:
             if region not in self._clusters:
                 raise unknown_name("region", region, self._clusters)
             clusters, rule = [self._clusters[region]], rule | {"region": None}
-        rule_id, is_set, problem = f"request-{secrets.token_hex(4)}", False, ""
+        rule_id, self.added, problem = f"request-{secrets.token_hex(4)}", {}, ""
         for cluster in clusters:
             responses, problem = _send(cluster, {"command": "add", "id": rule_id, "rule": rule})
-            is_set, self.added = is_set or bool(responses), responses or self.added
+            self.added = responses or self.added
             if responses and not rule.get("lasting"):
                 # Without write access to the data directory, the rule ends only when it is cleared or expires.
                 with suppress(OSError):
                     _marker(cluster).touch()
-        if not is_set:
+        if not self.added:
             raise CommandError(f"cannot set the rule: {problem}", hint=f"check the cluster with `{self._status}`")
         return rule_id
 

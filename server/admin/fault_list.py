@@ -14,13 +14,13 @@ from runtime.pauses import Pause, pause_of
 from server.admin.cluster_view import SILENT, UP
 from server.admin.dax import DaxBridge
 from server.admin.request_faults import RequestFaultBridge
-from server.admin.routers import RouterCredentials, RouterReader, fetch_rules
+from server.admin.routers import NO_RESPONSE_YET, RouterCredentials, RouterReader, fetch_rules
 from topology.settings.cluster import RouterSettings
 from topology.status.fault_links import Network
 from topology.status.faults import ActiveFault, failing_routers, injected_faults, outage
 from wire.channels import TIMED_OUT
 from wire.data_pb2 import NodeStatus
-from wire.router_health import OWN_REASONS, RouterHealth
+from wire.router_health import RouterHealth
 
 
 class FaultList:
@@ -55,9 +55,9 @@ class FaultList:
                 if one["state"] != UP and (not one["retired"] or self.pause_of(one["id"]))
             },
             "router": {
-                name: one.reason in (TIMED_OUT, "no response yet")
+                name: one.reason in (TIMED_OUT, NO_RESPONSE_YET)
                 for name, one in routers.items()
-                if not (one.serves or one.reason in OWN_REASONS or name == self._router_id)
+                if not (one.responds or name == self._router_id)
             },
             "cache node": {name: reason == TIMED_OUT for name, reason in self._dax.absent.items()},
         }

@@ -25,6 +25,7 @@ from wire.tls import Certificates
 from wire.tls_roles import ROUTER
 
 Report = TypeVar("Report")
+NO_RESPONSE_YET = "no response yet"
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,7 +153,7 @@ class HealthReader:
         wait(self._new, limits.SNAPSHOT_WAIT_S)
         for name in [name for name, future in self._in_flight.items() if future.done()]:
             self._latest[name] = self._in_flight.pop(name).result()
-        no_response = RouterHealth(False, "no response yet")
+        no_response = RouterHealth(False, NO_RESPONSE_YET)
         return {router.id: self._latest.get(router.id, no_response) for router in self._routers}
 
     def close(self) -> None:

@@ -58,7 +58,7 @@ from topology.status.recovery import recovery_problems
 from topology.status.slow_parts import slow_problems
 from wire import data_pb2 as pb
 from wire.catalog_pb2 import Catalog
-from wire.router_health import OWN_REASONS, RouterHealth
+from wire.router_health import RouterHealth
 
 
 class RouterContext:
@@ -319,7 +319,7 @@ class ClusterSnapshots:
                 "az": router.az,
                 "endpoint": self._context.settings.endpoint_of(router),
                 "is_up": health[router.id].serves,
-                "responds": health[router.id].serves or health[router.id].reason in OWN_REASONS,
+                "responds": health[router.id].responds,
                 "reason": health[router.id].reason,
             }
             for router in self._context.settings.routers
