@@ -43,8 +43,17 @@ export interface RequestFault extends Fault {
 }
 
 export type RequestFaultKind =
-  | "lost-response" | "stale-read" | "index-lag" | "short-page" | "unprocessed" | "reorder"
-  | "conflict" | "throttle" | "error" | "delay" | "duplicate";
+  | "lost-response"
+  | "stale-read"
+  | "index-lag"
+  | "short-page"
+  | "unprocessed"
+  | "reorder"
+  | "conflict"
+  | "throttle"
+  | "error"
+  | "delay"
+  | "duplicate";
 
 /** Which requests get a fault. By default, the next one to which its kind applies. */
 export interface RequestRule extends Scope {
@@ -82,21 +91,21 @@ type Duration = { for?: number };
 
 /** The parameters of each fault in docs/reference/faults.md. */
 export interface FaultParameters {
-  "kill": Victim;
-  "pause": Victim & Duration;
-  "stall": Victim & { ms: number };
-  "cut": Omit<Links, "only"> & Duration & { to: string };
-  "isolate": Links & Duration;
-  "delay": Links & Duration & { ms: number; jitterMs?: number };
-  "loss": Links & Duration & { percent: number };
-  "bandwidth": Links & Duration & { bytesPerS: number };
-  "reset": Links;
+  kill: Victim;
+  pause: Victim & Duration;
+  stall: Victim & { ms: number };
+  cut: Omit<Links, "only"> & Duration & { to: string };
+  isolate: Links & Duration;
+  delay: Links & Duration & { ms: number; jitterMs?: number };
+  loss: Links & Duration & { percent: number };
+  bandwidth: Links & Duration & { bytesPerS: number };
+  reset: Links;
   "slow-disk": Victim & Duration & { ms: number };
   "hang-reads": Victim & Duration;
   "fail-sync": Victim & Duration;
   "full-disk": Victim & Duration;
-  "clock": Victim & Duration & { offsetMs?: number; driftPpm?: number };
-  "request": Omit<RequestRule, "shapes" | "lasting"> & Duration & { kind: RequestFaultKind };
+  clock: Victim & Duration & { offsetMs?: number; driftPpm?: number };
+  request: Omit<RequestRule, "shapes" | "lasting"> & Duration & { kind: RequestFaultKind };
 }
 
 /** An entry of the request log, as `trizone requests --json` prints it. Items and keys are DynamoDB JSON. */

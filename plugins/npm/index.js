@@ -47,12 +47,24 @@ const snakeKeys = (args) => Object.fromEntries(Object.entries(args).map(([name, 
 
 /** @type {import("./index").Cluster} */
 const cluster = {
-  get region() { return session().description.region; },
-  get regions() { return Object.keys(session().description.endpoints).map((name) => name || cluster.region); },
-  get nodes() { return Object.keys(session().description.zones); },
-  get zones() { return [...new Set(Object.values(session().description.zones))]; },
-  get dataDirectory() { return session().description.data_directory; },
-  get endpoint() { return cluster.endpointFor(cluster.region); },
+  get region() {
+    return session().description.region;
+  },
+  get regions() {
+    return Object.keys(session().description.endpoints).map((name) => name || cluster.region);
+  },
+  get nodes() {
+    return Object.keys(session().description.zones);
+  },
+  get zones() {
+    return [...new Set(Object.values(session().description.zones))];
+  },
+  get dataDirectory() {
+    return session().description.data_directory;
+  },
+  get endpoint() {
+    return cluster.endpointFor(cluster.region);
+  },
   endpointFor(region) {
     const { endpoints } = session().description;
     const urls = endpoints[region] ?? endpoints[""];

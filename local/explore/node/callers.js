@@ -13,10 +13,11 @@ const hooks = {};
 
 function addMiddleware(client) {
   client.middlewareStack.add(
-    (next, { commandName }) => async (args) => {
-      const changes = await hooks.onParameters?.(commandName.replace(/Command$/, ""), args.input);
-      return next(changes ? { ...args, input: { ...args.input, ...changes } } : args);
-    },
+    (next, { commandName }) =>
+      async (args) => {
+        const changes = await hooks.onParameters?.(commandName.replace(/Command$/, ""), args.input);
+        return next(changes ? { ...args, input: { ...args.input, ...changes } } : args);
+      },
     { step: "initialize", name: "trizoneParameters", override: true },
   );
   // The request is already signed, and a signature covers only the headers that it lists.

@@ -29,7 +29,9 @@ class Channel {
   constructor({ port, secret }, onClose = () => {}) {
     this.#socket = net.connect({ host: "127.0.0.1", port, noDelay: true }).on("error", () => {});
     this.#socket.on("close", onClose).on("close", () => this.#waiting.splice(0).forEach((resolve) => resolve()));
-    createInterface(this.#socket).on("line", (line) => this.#waiting.shift()(JSON.parse(line))).on("error", () => {});
+    createInterface(this.#socket)
+      .on("line", (line) => this.#waiting.shift()(JSON.parse(line)))
+      .on("error", () => {});
     this.#socket.write(`${secret}\n`);
   }
 
@@ -56,16 +58,13 @@ subscribe("http.server.request.start", ({ request }) => {
 // What is known about the running test
 let test;
 const isTest = (file) => TEST_PATH.test(file) || file === test?.file;
-const calls = new Calls(
-  isTest,
-  ({ name, number }, makeCopy) => {
-    if (test?.repeat?.name !== name || test.repeat.number !== number) return test?.experiments;
-    const current = test;
-    current.experiments = repeat(current.channel, makeCopy).then(() => (current.experiments = undefined));
-    // A test that has run out of time must not continue during its teardown.
-    return current.experiments.then(() => current.isStopped && NEVER);
-  },
-);
+const calls = new Calls(isTest, ({ name, number }, makeCopy) => {
+  if (test?.repeat?.name !== name || test.repeat.number !== number) return test?.experiments;
+  const current = test;
+  current.experiments = repeat(current.channel, makeCopy).then(() => (current.experiments = undefined));
+  // A test that has run out of time must not continue during its teardown.
+  return current.experiments.then(() => current.isStopped && NEVER);
+});
 
 // Makes a copy of the call each time that one is requested.
 async function repeat(channel, makeCopy) {
@@ -111,7 +110,11 @@ hooks.onRequest = async ({ headers, body }, stack, region) => {
   } else {
     // The response gets its operation and its list of uses through the stack.
     Object.assign(stack, { operation: headers["x-amz-target"].split(".").pop(), uses: stack.uses ?? [] });
-    test.origins.push({ ...origin, uses: stack.uses, body: body?.length <= BODY_BYTES_MAX ? `${Buffer.from(body)}` : "" });
+    test.origins.push({
+      ...origin,
+      uses: stack.uses,
+      body: body?.length <= BODY_BYTES_MAX ? `${Buffer.from(body)}` : "",
+    });
     test.hasFakeTimers ||= Boolean(test.global.setTimeout?.clock || test.global.setTimeout?._isMockFunction);
     // The test's concurrent requests would disturb the experiments.
     await test.experiments;

@@ -30,11 +30,14 @@ function capture(format = Error.prepareStackTrace) {
 
 // Returns `path:line in function` and the column of each of the project's frames, innermost first.
 function framesIn(stack, names = []) {
-  return stack.split("\n").slice(1).flatMap((frame, index) => {
-    const [, place, line, column] = FRAME.exec(frame) ?? [];
-    const name = NAME.exec(names[index] ?? "")?.[1] ?? "<anonymous>";
-    return ownPath(place) ? [{ line: `${ownPath(place)}:${line} in ${name}`, column }] : [];
-  });
+  return stack
+    .split("\n")
+    .slice(1)
+    .flatMap((frame, index) => {
+      const [, place, line, column] = FRAME.exec(frame) ?? [];
+      const name = NAME.exec(names[index] ?? "")?.[1] ?? "<anonymous>";
+      return ownPath(place) ? [{ line: `${ownPath(place)}:${line} in ${name}`, column }] : [];
+    });
 }
 
 // Lines come from the formatted stack, to which test frameworks and loaders apply their source maps. Names come from

@@ -8,18 +8,20 @@ const STOPPING_EARLY = ["find", "some"];
 function watch(response, uses, isTest) {
   const note = (use) => uses.includes(use) || uses.push(use);
   const original = response.Items;
-  const items = original && new Proxy(original, {
-    get(target, name) {
-      if (uses.includes("all items") || isTest()) note("all items");
-      else if (name === "length") note("counted items");
-      else if (READING_FIRST.includes(name)) note("first item");
-      else if (STOPPING_EARLY.includes(name)) note("some items");
-      else if (name === Symbol.iterator) return () => iterate(target, note);
-      else if (name !== "then") note("all items");
-      // A method's own reads are no further uses.
-      return typeof target[name] === "function" && name !== "constructor" ? target[name].bind(target) : target[name];
-    },
-  });
+  const items =
+    original &&
+    new Proxy(original, {
+      get(target, name) {
+        if (uses.includes("all items") || isTest()) note("all items");
+        else if (name === "length") note("counted items");
+        else if (READING_FIRST.includes(name)) note("first item");
+        else if (STOPPING_EARLY.includes(name)) note("some items");
+        else if (name === Symbol.iterator) return () => iterate(target, note);
+        else if (name !== "then") note("all items");
+        // A method's own reads are no further uses.
+        return typeof target[name] === "function" && name !== "constructor" ? target[name].bind(target) : target[name];
+      },
+    });
   const members = { Items: "took items", Count: "counted items", Attributes: "read attributes" };
   const read = (name) => {
     const use = RESTS.includes(name) ? "checked rest" : Object.hasOwn(members, name) && members[name];

@@ -39,72 +39,78 @@ async function select(file, root, project) {
 }
 
 /** Returns a jest environment that takes part in an exploration, if there is one. @param {any} Base @returns {any} */
-const withExploration = (Base) => !explorer ? Base : class extends Base {
-  /** @type {any} */
-  #file;
-  /** The tests to report, each with the test that it is a rerun of. */
-  #originals = new Map();
-  #isStarted = false;
-  #path;
-  #project;
+const withExploration = (Base) =>
+  !explorer
+    ? Base
+    : class extends Base {
+        /** @type {any} */
+        #file;
+        /** The tests to report, each with the test that it is a rerun of. */
+        #originals = new Map();
+        #isStarted = false;
+        #path;
+        #project;
 
-  /** @param {any} config @param {any} context */
-  constructor(config, context) {
-    super(config, context);
-    this.#path = context.testPath;
-    this.#project = (config.projectConfig ?? config).displayName?.name;
-  }
+        /** @param {any} config @param {any} context */
+        constructor(config, context) {
+          super(config, context);
+          this.#path = context.testPath;
+          this.#project = (config.projectConfig ?? config).displayName?.name;
+        }
 
-  async setup() {
-    await super.setup();
-    const session = this.global[Symbol.for("trizone-test")];
-    this.global[KEY] = this.#file = new explorer.FileExplorer(this.#path, this.global, session);
-  }
+        async setup() {
+          await super.setup();
+          const session = this.global[Symbol.for("trizone-test")];
+          this.global[KEY] = this.#file = new explorer.FileExplorer(this.#path, this.global, session);
+        }
 
-  /** @param {any} event @param {any} state */
-  async handleTestEvent(event, state) {
-    const { name, hook } = event;
-    const test = event.test ?? state.currentlyRunningTest;
-    if (name === "run_start") {
-      for (const one of await select(this.#file, state.rootDescribeBlock, this.#project)) this.#originals.set(one, one);
-      if (isRerun && this.#snapshots) this.#snapshots._updateSnapshot = "none";
-    }
-    const step = name === "hook_start" ? hook.type : name;
-    if (this.#originals.has(test)) {
-      if (["beforeEach", "test_fn_start"].includes(step) && !this.#isStarted) {
-        this.#isStarted = true;
-        await this.#file.start(this.#originals.get(test));
-      }
-      if (!explorer.keepsTimeouts) Object.assign(hook ?? test, { timeout: NO_TIMEOUT_MS });
-      if (step === "afterEach") await this.#file.stop();
-      if (step === "test_done") await this.#end(test);
-    }
-    await super.handleTestEvent?.(event, state);
-  }
+        /** @param {any} event @param {any} state */
+        async handleTestEvent(event, state) {
+          const { name, hook } = event;
+          const test = event.test ?? state.currentlyRunningTest;
+          if (name === "run_start") {
+            for (const one of await select(this.#file, state.rootDescribeBlock, this.#project))
+              this.#originals.set(one, one);
+            if (isRerun && this.#snapshots) this.#snapshots._updateSnapshot = "none";
+          }
+          const step = name === "hook_start" ? hook.type : name;
+          if (this.#originals.has(test)) {
+            if (["beforeEach", "test_fn_start"].includes(step) && !this.#isStarted) {
+              this.#isStarted = true;
+              await this.#file.start(this.#originals.get(test));
+            }
+            if (!explorer.keepsTimeouts) Object.assign(hook ?? test, { timeout: NO_TIMEOUT_MS });
+            if (step === "afterEach") await this.#file.stop();
+            if (step === "test_done") await this.#end(test);
+          }
+          await super.handleTestEvent?.(event, state);
+        }
 
-  get #snapshots() {
-    return this.global[Symbol.for("$$jest-matchers-object")]?.state.snapshotState;
-  }
+        get #snapshots() {
+          return this.global[Symbol.for("$$jest-matchers-object")]?.state.snapshotState;
+        }
 
-  /** @param {any} test */
-  async #end(test) {
-    this.#isStarted = false;
-    const { again, ignores } = await this.#file.end(test.errors.map((/** @type {unknown} */ one) => [one].flat()[0]));
-    if (ignores) test.errors = [];
-    if (!again) return;
-    // The rerun must not continue the counts of this run.
-    this.#snapshots?.clear();
-    this.moduleMocker?.clearAllMocks();
-    const rerun = { ...test, errors: [] };
-    this.#originals.set(rerun, this.#originals.get(test));
-    test.parent.children.splice(test.parent.children.indexOf(test) + 1, 0, rerun);
-  }
+        /** @param {any} test */
+        async #end(test) {
+          this.#isStarted = false;
+          const { again, ignores } = await this.#file.end(
+            test.errors.map((/** @type {unknown} */ one) => [one].flat()[0]),
+          );
+          if (ignores) test.errors = [];
+          if (!again) return;
+          // The rerun must not continue the counts of this run.
+          this.#snapshots?.clear();
+          this.moduleMocker?.clearAllMocks();
+          const rerun = { ...test, errors: [] };
+          this.#originals.set(rerun, this.#originals.get(test));
+          test.parent.children.splice(test.parent.children.indexOf(test) + 1, 0, rerun);
+        }
 
-  async teardown() {
-    this.#file?.close();
-    await super.teardown();
-  }
-};
+        async teardown() {
+          this.#file?.close();
+          await super.teardown();
+        }
+      };
 
 /** Call it before vitest collects the tests of a file. @param {any} vi */
 function prepareVitest(vi) {

@@ -17,7 +17,10 @@ const forwarders = [];
 function setEnvironment(env, variables, hosts) {
   const changes = { ...variables };
   if (Object.keys(env).some((name) => /^(https?|all)_proxy$/i.test(name))) {
-    for (const [name, other] of [["no_proxy", "NO_PROXY"], ["NO_PROXY", "no_proxy"]]) {
+    for (const [name, other] of [
+      ["no_proxy", "NO_PROXY"],
+      ["NO_PROXY", "no_proxy"],
+    ]) {
       const direct = env[name] || env[other];
       changes[name] = direct === "*" ? direct : [...new Set([...(direct?.split(",") ?? []), ...hosts])].join();
     }

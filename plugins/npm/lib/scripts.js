@@ -40,16 +40,19 @@ function marshal(value, name) {
 async function evaluate(file, load = require) {
   try {
     const exported = await resultOf(() => load(file)).catch((error) =>
-      /^ERR_REQUIRE_/.test(error.code) ? import(pathToFileURL(file).href) : Promise.reject(error));
+      /^ERR_REQUIRE_/.test(error.code) ? import(pathToFileURL(file).href) : Promise.reject(error),
+    );
     const config = await resultOf(exported.default ?? exported);
     const listed = await resultOf(config?.tables ?? (config?.basePort && []));
     if (!Array.isArray(listed)) throw new Error("it must export an object with a list named tables");
     const tables = listed.map(({ data, ...table }) => table);
-    const items = listed.filter(({ data }) => data && data.length !== 0).map(({ TableName, data }) => {
-      const rows = marshal(data, `${TableName}.data`).L?.map((/** @type {any} */ row) => row.M);
-      if (!rows?.every(Boolean)) throw new Error(`${TableName}.data must be a list of objects`);
-      return { [`${TableName}.json`]: base64(JSON.stringify({ Items: rows })) };
-    });
+    const items = listed
+      .filter(({ data }) => data && data.length !== 0)
+      .map(({ TableName, data }) => {
+        const rows = marshal(data, `${TableName}.data`).L?.map((/** @type {any} */ row) => row.M);
+        if (!rows?.every(Boolean)) throw new Error(`${TableName}.data must be a list of objects`);
+        return { [`${TableName}.json`]: base64(JSON.stringify({ Items: rows })) };
+      });
     const definitions = { [`${path.basename(file)}.json`]: base64(JSON.stringify({ tables })) };
     return { config, seed: tables.length ? [definitions, ...items] : [] };
   } catch (/** @type {any} */ error) {

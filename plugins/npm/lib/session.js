@@ -60,7 +60,10 @@ class Session {
 
   async open() {
     try {
-      await this.#attach(false).then(() => this.reset(), (error) => this.#replace(error));
+      await this.#attach(false).then(
+        () => this.reset(),
+        (error) => this.#replace(error),
+      );
       if (!this.#settings.connect) return;
       const { endpoints, cluster_id, region } = this.description;
       await this.control.checkEndpoint((endpoints[region] ?? endpoints[""])[0], cluster_id);
@@ -114,7 +117,8 @@ class Session {
     // The test may have killed the router, and its own error matters more.
     const log = await this.control.call("requests", { last: REPORTED_REQUESTS_MAX }).catch(() => ({ requests: [] }));
     const lines = log.requests.flatMap((/** @type {import("../index").LoggedRequest} */ { text, stored }) =>
-      stored ? [text, `  stored: ${itemText(stored)}`] : [text]);
+      stored ? [text, `  stored: ${itemText(stored)}`] : [text],
+    );
     if (lines.length) errors.push({ name: "Trizone", message: ["Last DynamoDB requests", ...lines].join("\n  ") });
   }
 

@@ -45,14 +45,19 @@ suites.getCurrentSuite().on("beforeAll", async (/** @type {unknown} */ file) => 
   const start = (/** @type {any} */ task) =>
     session.beforeTest(task.concurrent).finally(async () => (end = await report?.(task)));
   if (hooks.aroundEach) {
-    hooks.aroundEach.unshift((run, { task }) => start(task).then(run).finally(() => end?.()));
+    hooks.aroundEach.unshift((run, { task }) =>
+      start(task)
+        .then(run)
+        .finally(() => end?.()),
+    );
     Reflect.set(hooks.aroundEach[0], Symbol.for("VITEST_AROUND_TIMEOUT"), HOOK_TIMEOUT_MS);
     return;
   }
   let reset = Promise.resolve();
   // With `sequence.hooks: "parallel"`, the other hooks would not wait for the first.
   const waiting = hooks.beforeEach.map((hook) =>
-    Object.assign((/** @type {unknown[]} */ ...args) => reset.then(() => hook(...args)), hook));
+    Object.assign((/** @type {unknown[]} */ ...args) => reset.then(() => hook(...args)), hook),
+  );
   hooks.beforeEach = [({ task }) => (reset = start(task)), ...waiting];
 });
 afterEach(async ({ task: { concurrent, result } }) => {

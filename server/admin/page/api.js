@@ -84,7 +84,8 @@ export async function session() {
 }
 
 // The message that a view shows when its report could not be refreshed.
-export const failureText = (error) => (error.status === 403 ? error.message : `Showing the last known state. ${error.message}`);
+export const failureText = (error) =>
+  error.status === 403 ? error.message : `Showing the last known state. ${error.message}`;
 
 async function report(path, request = {}, region = "") {
   const { response, text } = await post(path, request, regionHeader(region));
@@ -95,7 +96,11 @@ async function report(path, request = {}, region = "") {
 
 // Injects a fault. Resolves to each node's error, or "" if the node accepted the request.
 export async function injectFault(request, faultToken) {
-  const { response, text } = await post("/api/faults", request, faultToken ? { "X-Trizone-Fault-Token": faultToken } : {});
+  const { response, text } = await post(
+    "/api/faults",
+    request,
+    faultToken ? { "X-Trizone-Fault-Token": faultToken } : {},
+  );
   const value = JSON.parse(text);
   if (!response.ok) throw new ApiError(response.status, "Refused", value.error);
   return value.nodes;

@@ -25,15 +25,25 @@ const RANKINGS = { keys: "partition key", items: "partition and sort key" };
 
 const hashOf = (table, index) => ["#capacity", ...[table, index].filter(Boolean).map(encodeURIComponent)].join("/");
 
-const keyRow = ({ text, units, events, share }) => h("tr", {},
-  h("th", { scope: "row", class: "said" }, h("bdi", {}, text)),
-  h("td", { class: "number" }, `${(100 * share).toFixed(1)}%`, h("progress", { value: share, "aria-hidden": "true" })),
-  figure(count(units ?? events)));
+const keyRow = ({ text, units, events, share }) =>
+  h(
+    "tr",
+    {},
+    h("th", { scope: "row", class: "said" }, h("bdi", {}, text)),
+    h(
+      "td",
+      { class: "number" },
+      `${(100 * share).toFixed(1)}%`,
+      h("progress", { value: share, "aria-hidden": "true" }),
+    ),
+    figure(count(units ?? events)),
+  );
 
 // The options are replaced only when they change, so that an open list stays open. `chosen` is always among them.
 function showOptions(select, values, chosen, text) {
   const all = values.includes(chosen) ? values : [...values, chosen];
-  if (all.join("/") !== [...select.options].map((one) => one.value).join("/") || !select.length) select.replaceChildren(...options(all, text));
+  if (all.join("/") !== [...select.options].map((one) => one.value).join("/") || !select.length)
+    select.replaceChildren(...options(all, text));
   if (select.value !== chosen) select.value = chosen;
 }
 
@@ -43,16 +53,32 @@ export class CapacityView {
     this.region = regionSelect(() => this.go(""));
     this.table = h("select", { onchange: () => this.go(this.table.value) });
     this.index = h("select", { onchange: () => this.go(this.table.value, this.index.value) });
-    this.window = h("select", { onchange: () => this.go(this.table.value, this.index.value) }, options(Object.keys(WINDOWS), (one) => WINDOWS[one].text));
+    this.window = h(
+      "select",
+      { onchange: () => this.go(this.table.value, this.index.value) },
+      options(Object.keys(WINDOWS), (one) => WINDOWS[one].text),
+    );
     this.window.value = DEFAULT_WINDOW_S;
-    this.fields = { table: field("Table", this.table), index: field("Global index", this.index), window: field("Time window", this.window) };
+    this.fields = {
+      table: field("Table", this.table),
+      index: field("Global index", this.index),
+      window: field("Time window", this.window),
+    };
     this.sentence = h("p", { class: "diagnosis" });
     this.trouble = h("p", { class: "error", role: "alert" });
     this.throttling = new ThrottlingPanel();
     this.details = new Details();
     root.append(
-      h("section", { class: "panel choice", "aria-label": "Diagnosis" }, h("div", { class: "fields" }, this.region, Object.values(this.fields)), this.sentence, this.trouble),
-      this.throttling.element, this.details.element);
+      h(
+        "section",
+        { class: "panel choice", "aria-label": "Diagnosis" },
+        h("div", { class: "fields" }, this.region, Object.values(this.fields)),
+        this.sentence,
+        this.trouble,
+      ),
+      this.throttling.element,
+      this.details.element,
+    );
     document.addEventListener("visibilitychange", () => this.wanted && this.poll());
   }
 
@@ -75,7 +101,10 @@ export class CapacityView {
     clearTimeout(this.timer);
     const round = (this.round = {});
     if (this.root.hidden || document.hidden) return;
-    await Promise.all([this.throttling.poll(), performance.now() >= this.refreshAt && this.refresh(() => round === this.round)]);
+    await Promise.all([
+      this.throttling.poll(),
+      performance.now() >= this.refreshAt && this.refresh(() => round === this.round),
+    ]);
     if (round === this.round) this.timer = setTimeout(() => this.poll(), SWITCHES_POLL_MS);
   }
 
@@ -93,7 +122,8 @@ export class CapacityView {
     if (report.value) this.refreshAt = performance.now() + WINDOWS[this.window.value].pollMs - SWITCHES_POLL_MS;
     const isGone = ["ResourceNotFoundException", "ValidationException"].includes(description.reason?.code);
     this.names = names.value ?? this.names;
-    if (description.value) this.indexes = (description.value.Table.GlobalSecondaryIndexes ?? []).map((one) => one.IndexName);
+    if (description.value)
+      this.indexes = (description.value.Table.GlobalSecondaryIndexes ?? []).map((one) => one.IndexName);
     this.showChoice(isGone);
     if (isGone) this.showInstead(`The table ${table} does not exist in ${region}. It may have been deleted.`);
     else if (report.value) this.show(report.value);
@@ -143,22 +173,54 @@ class Details {
     this.title = h("h2");
     this.culprit = h("a");
     this.charts = Object.fromEntries(Object.entries(KINDS).map(([kind, title]) => [kind, new CapacityChart(title)]));
-    this.ranking = h("select", { onchange: () => this.show(this.report) }, options(Object.keys(RANKINGS), (one) => RANKINGS[one]));
+    this.ranking = h(
+      "select",
+      { onchange: () => this.show(this.report) },
+      options(Object.keys(RANKINGS), (one) => RANKINGS[one]),
+    );
     this.rankingField = h("label", {}, "Rank keys by ", this.ranking);
     this.lists = h("div", { class: "pair" });
-    this.keys = Object.fromEntries(Object.keys(KINDS).map((kind) =>
-      [kind, new Panel(this.lists, `Hottest keys by ${kind}`, ["Key", "Share", "Units"], ["Share", "Units"])]));
+    this.keys = Object.fromEntries(
+      Object.keys(KINDS).map((kind) => [
+        kind,
+        new Panel(this.lists, `Hottest keys by ${kind}`, ["Key", "Share", "Units"], ["Share", "Units"]),
+      ]),
+    );
     this.throttledList = h("div");
-    this.throttledKeys = new Panel(this.throttledList, "Most throttled keys", ["Key", "Share", "Events"], ["Share", "Events"]);
-    this.element = h("div", { class: "capacity-details", hidden: true },
-      h("section", { class: "panel" }, h("div", { class: "panel-head" }, this.title, this.culprit),
-        h("div", { class: "pair" }, Object.values(this.charts).map((chart) => chart.element)), chartLegend()),
-      this.rankingField, this.lists, this.throttledList);
+    this.throttledKeys = new Panel(
+      this.throttledList,
+      "Most throttled keys",
+      ["Key", "Share", "Events"],
+      ["Share", "Events"],
+    );
+    this.element = h(
+      "div",
+      { class: "capacity-details", hidden: true },
+      h(
+        "section",
+        { class: "panel" },
+        h("div", { class: "panel-head" }, this.title, this.culprit),
+        h(
+          "div",
+          { class: "pair" },
+          Object.values(this.charts).map((chart) => chart.element),
+        ),
+        chartLegend(),
+      ),
+      this.rankingField,
+      this.lists,
+      this.throttledList,
+    );
   }
 
   show(report) {
     this.report = report;
-    const { table, index, finding, resources: [resource] } = report;
+    const {
+      table,
+      index,
+      finding,
+      resources: [resource],
+    } = report;
     this.element.hidden = finding.state === "idle";
     setText(this.title, `Consumption of ${index ? `the index ${index}` : table}`);
     this.culprit.hidden = !finding.index || finding.index === index;
@@ -171,7 +233,10 @@ class Details {
     for (const kind of Object.keys(KINDS)) {
       const keys = resource[kind][this.rankingField.hidden ? "keys" : this.ranking.value];
       this.charts[kind].show(resource[kind], report.step_s);
-      this.keys[kind].show(keys.map(keyRow), keys.length ? "Shares are estimated from a sample." : `No ${kind} of a key in this window.`);
+      this.keys[kind].show(
+        keys.map(keyRow),
+        keys.length ? "Shares are estimated from a sample." : `No ${kind} of a key in this window.`,
+      );
     }
   }
 }

@@ -27,8 +27,15 @@ const hasTab = (table, tab) => tab !== "search" || Boolean(table.VectorIndexes);
 const hashOf = (name, tab) => ["#data", name && encodeURIComponent(name), tab].filter(Boolean).join("/");
 
 // The properties of a table that the tabs depend on. The tabs keep their state until one of these changes.
-const shapeOf = (table) => JSON.stringify([table.TableArn, table.TableId, table.GlobalSecondaryIndexes?.map((one) => one.IndexName),
-  table.VectorIndexes?.map((one) => [one.IndexName, vectorText(one), one.SearchSchema]), table.StreamSpecification, table.LatestStreamArn]);
+const shapeOf = (table) =>
+  JSON.stringify([
+    table.TableArn,
+    table.TableId,
+    table.GlobalSecondaryIndexes?.map((one) => one.IndexName),
+    table.VectorIndexes?.map((one) => [one.IndexName, vectorText(one), one.SearchSchema]),
+    table.StreamSpecification,
+    table.LatestStreamArn,
+  ]);
 
 export class DataView {
   constructor(root) {
@@ -39,11 +46,20 @@ export class DataView {
     this.content = h("div");
     this.detail = h("section", { class: "panel detail", tabindex: -1 }, this.notice, this.content);
     root.append(
-      h("nav", { class: "panel table-list", "aria-label": "Tables" },
-        h("div", { class: "panel-head" }, h("h2", {}, "Tables"), this.region,
-          button("New table", () => createTable(this.region.value, (name) => this.go(name)))),
-        this.list),
-      this.detail);
+      h(
+        "nav",
+        { class: "panel table-list", "aria-label": "Tables" },
+        h(
+          "div",
+          { class: "panel-head" },
+          h("h2", {}, "Tables"),
+          this.region,
+          button("New table", () => createTable(this.region.value, (name) => this.go(name))),
+        ),
+        this.list,
+      ),
+      this.detail,
+    );
     document.addEventListener("visibilitychange", () => this.page?.tabs.stream?.show());
   }
 
@@ -62,7 +78,14 @@ export class DataView {
       const names = await tableNames(wanted.region);
       if (wanted !== this.wanted) return;
       this.showList(names, name);
-      if (!name) return this.showInstead(h("p", { class: "more" }, names.length ? "Select a table." : "No tables yet. Create one here or with any DynamoDB client."));
+      if (!name)
+        return this.showInstead(
+          h(
+            "p",
+            { class: "more" },
+            names.length ? "Select a table." : "No tables yet. Create one here or with any DynamoDB client.",
+          ),
+        );
       const { value } = await dynamodb("DescribeTable", { TableName: name }, wanted.region);
       if (wanted === this.wanted) this.showTable(value.Table, wanted);
     } catch (error) {
@@ -76,7 +99,11 @@ export class DataView {
 
   showList(names, chosen) {
     const hadFocus = this.list.contains(document.activeElement);
-    this.list.replaceChildren(...names.map((name) => h("li", {}, h("a", { href: hashOf(name), "aria-current": name === chosen && "true" }, name))));
+    this.list.replaceChildren(
+      ...names.map((name) =>
+        h("li", {}, h("a", { href: hashOf(name), "aria-current": name === chosen && "true" }, name)),
+      ),
+    );
     if (hadFocus) this.list.querySelector("[aria-current]")?.focus();
   }
 
@@ -115,19 +142,35 @@ class TablePage {
   constructor(table, region, view) {
     Object.assign(this, { table, region, view, tabs: {} });
     const name = table.TableName;
-    const backupStarted = (backup) => view.report(`Started the backup ${backup}. Follow it under `, h("a", { href: "#backups" }, "Backups"), ".");
+    const backupStarted = (backup) =>
+      view.report(`Started the backup ${backup}. Follow it under `, h("a", { href: "#backups" }, "Backups"), ".");
     this.summary = h("span", { class: "more" });
-    this.links = Object.entries(TABS).filter(([tab]) => hasTab(table, tab)).map(([tab, { title }]) => h("a", { href: hashOf(name, tab), "data-tab": tab }, title));
+    this.links = Object.entries(TABS)
+      .filter(([tab]) => hasTab(table, tab))
+      .map(([tab, { title }]) => h("a", { href: hashOf(name, tab), "data-tab": tab }, title));
     this.body = h("div");
-    this.element = h("div", {},
-      h("div", { class: "panel-head" }, h("h2", {}, name), this.summary,
-        h("div", { class: "actions" },
+    this.element = h(
+      "div",
+      {},
+      h(
+        "div",
+        { class: "panel-head" },
+        h("h2", {}, name),
+        this.summary,
+        h(
+          "div",
+          { class: "actions" },
           button("New item", () => editItem(this.table, region, null, () => view.changed())),
           button("Back up", () => askToBackUp(this.table, region, backupStarted)),
-          button("Empty", () => askToEmpty(this.table, region, (outcome) => view.changed(outcome)), { class: "danger" }),
-          button("Delete", () => askToDelete(this.table, region, () => view.deleted(name)), { class: "danger" }))),
+          button("Empty", () => askToEmpty(this.table, region, (outcome) => view.changed(outcome)), {
+            class: "danger",
+          }),
+          button("Delete", () => askToDelete(this.table, region, () => view.deleted(name)), { class: "danger" }),
+        ),
+      ),
       h("nav", { class: "tabs", "aria-label": "Views of the table" }, this.links),
-      this.body);
+      this.body,
+    );
   }
 
   show(table, wanted) {

@@ -6,7 +6,12 @@ import { bytes, clock, count } from "./format.js";
 import { Panel, PolledView, cell, figure } from "./panel.js";
 
 const FIGURES = ["Hit rate", "Hits", "Misses", "Entries", "Size", "Limit", "Evictions", "TTL"];
-const TIME_UNITS = [[3_600_000, "h"], [60_000, "min"], [1000, "s"], [1, "ms"]];
+const TIME_UNITS = [
+  [3_600_000, "h"],
+  [60_000, "min"],
+  [1000, "s"],
+  [1, "ms"],
+];
 const ZERO_TTL = { item_cache: "no expiry", query_cache: "off" };
 
 // Formats a TTL in the largest unit that represents it exactly.
@@ -16,22 +21,39 @@ function ttlText(cache, ttlMs) {
   return `${ttlMs / unit} ${name}`;
 }
 
-const nodeRow = (node) => h("tr", {},
-  h("th", { scope: "row" }, node.id), cell(node.az), cell(node.role ?? "–"),
-  h("td", { class: node.reason && "said bad" }, node.reason ? `${node.state}: ${node.reason}` : node.state),
-  cell(node.endpoint), figure(node.connections === null ? "–" : count(node.connections)));
+const nodeRow = (node) =>
+  h(
+    "tr",
+    {},
+    h("th", { scope: "row" }, node.id),
+    cell(node.az),
+    cell(node.role ?? "–"),
+    h("td", { class: node.reason && "said bad" }, node.reason ? `${node.state}: ${node.reason}` : node.state),
+    cell(node.endpoint),
+    figure(node.connections === null ? "–" : count(node.connections)),
+  );
 
-const cacheRow = (name, cache, one) => h("tr", {},
-  h("th", { scope: "row" }, name),
-  [
-    one.hit_rate === null ? "–" : `${(100 * one.hit_rate).toFixed(1)}%`,
-    count(one.hits), count(one.misses), count(one.entries), bytes(one.bytes), bytes(one.bytes_max), count(one.evictions),
-    ttlText(cache, one.ttl_ms),
-  ].map(figure));
+const cacheRow = (name, cache, one) =>
+  h(
+    "tr",
+    {},
+    h("th", { scope: "row" }, name),
+    [
+      one.hit_rate === null ? "–" : `${(100 * one.hit_rate).toFixed(1)}%`,
+      count(one.hits),
+      count(one.misses),
+      count(one.entries),
+      bytes(one.bytes),
+      bytes(one.bytes_max),
+      count(one.evictions),
+      ttlText(cache, one.ttl_ms),
+    ].map(figure),
+  );
 
-const cacheRows = (report, cache) => [...report.nodes, { id: "Total", ...report.total }]
-  .filter((one) => one[cache])
-  .map((one) => cacheRow(one.id, cache, one[cache]));
+const cacheRows = (report, cache) =>
+  [...report.nodes, { id: "Total", ...report.total }]
+    .filter((one) => one[cache])
+    .map((one) => cacheRow(one.id, cache, one[cache]));
 
 export class DaxView extends PolledView {
   constructor(root) {
@@ -41,7 +63,12 @@ export class DaxView extends PolledView {
     // The content stays hidden in a cluster without DAX, and for a principal that may not see the report.
     this.content = h("div", { class: "dax", hidden: true }, h("div", { class: "tools" }, this.button, this.outcome));
     root.append(this.trouble, this.content);
-    this.nodes = new Panel(this.content, "Cache nodes", ["Node", "AZ", "Role", "State", "Endpoint", "Connections"], ["Connections"]);
+    this.nodes = new Panel(
+      this.content,
+      "Cache nodes",
+      ["Node", "AZ", "Role", "State", "Endpoint", "Connections"],
+      ["Connections"],
+    );
     this.items = new Panel(this.content, "Item cache", ["Node", ...FIGURES], FIGURES);
     this.queries = new Panel(this.content, "Query cache", ["Node", ...FIGURES], FIGURES);
     this.isFlushing = false;
@@ -55,7 +82,10 @@ export class DaxView extends PolledView {
     setText(this.trouble, "");
     this.content.hidden = false;
     this.nodes.show(report.nodes.map(nodeRow), `Endpoint for DAX clients: ${report.endpoint}`);
-    this.items.show(cacheRows(report, "item_cache"), "Serves GetItem and BatchGetItem. Counters reset when a node restarts.");
+    this.items.show(
+      cacheRows(report, "item_cache"),
+      "Serves GetItem and BatchGetItem. Counters reset when a node restarts.",
+    );
     this.queries.show(cacheRows(report, "query_cache"), "Serves Query and Scan. Writes do not update it.");
   }
 

@@ -30,7 +30,11 @@ export function setText(element, text) {
 
 // Keeps the user's selection, and an open tooltip or drop-down list, while nothing changes.
 export function replaceIfChanged(parent, children) {
-  if (children.length !== parent.children.length || children.some((child, at) => !child.isEqualNode(parent.children[at]))) parent.replaceChildren(...children);
+  if (
+    children.length !== parent.children.length ||
+    children.some((child, at) => !child.isEqualNode(parent.children[at]))
+  )
+    parent.replaceChildren(...children);
 }
 
 export const options = (values, text = (value) => value) => values.map((value) => h("option", { value }, text(value)));
@@ -46,13 +50,27 @@ export function labelled(headings, row) {
 
 // In a narrow window each row becomes a block of labelled lines (style.css), so that no column is off screen.
 export function stackingTable(headings, rows) {
-  const made = table(headings, rows.map((row) => labelled(headings, row)));
+  const made = table(
+    headings,
+    rows.map((row) => labelled(headings, row)),
+  );
   made.className = "stacks";
   return made;
 }
 
 export function table(headings, rows) {
-  return h("table", {},
-    h("thead", {}, h("tr", {}, headings.map((one) => h("th", { scope: "col", class: one.number && "number" }, one.text)))),
-    h("tbody", {}, rows));
+  return h(
+    "table",
+    {},
+    h(
+      "thead",
+      {},
+      h(
+        "tr",
+        {},
+        headings.map((one) => h("th", { scope: "col", class: one.number && "number" }, one.text)),
+      ),
+    ),
+    h("tbody", {}, rows),
+  );
 }

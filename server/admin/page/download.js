@@ -9,8 +9,18 @@ import { bytes, plural } from "./format.js";
 // The browser reads the file from its URL after the click has returned.
 const URL_KEPT_MS = 60_000;
 const FORMATS = {
-  json: { label: "JSON", type: "application/json", lines: jsonLines, note: "DynamoDB JSON with one item per line. It keeps all types, and trizone import reads it." },
-  csv: { label: "CSV", type: "text/csv", lines: csvLines, note: "Text that a spreadsheet would run as a formula gets a leading '. Lists, maps and sets are written as DynamoDB JSON." },
+  json: {
+    label: "JSON",
+    type: "application/json",
+    lines: jsonLines,
+    note: "DynamoDB JSON with one item per line. It keeps all types, and trizone import reads it.",
+  },
+  csv: {
+    label: "CSV",
+    type: "text/csv",
+    lines: csvLines,
+    note: "Text that a spreadsheet would run as a formula gets a leading '. Lists, maps and sets are written as DynamoDB JSON.",
+  },
 };
 
 function save(name, type, lines) {
@@ -22,22 +32,42 @@ function save(name, type, lines) {
 // `pages(signal)` returns the responses to save. In CSV, the columns of `keys` come first.
 export function askToDownload(name, keys, pages) {
   const note = h("p", { class: "more" }, FORMATS.json.note);
-  const format = h("select", { onchange: () => setText(note, FORMATS[format.value].note) }, options(Object.keys(FORMATS), (one) => FORMATS[one].label));
-  const status = h("p", { role: "status" }, `Downloads all pages, up to ${plural(DOWNLOAD_ITEMS_MAX, "item")} or ${bytes(DOWNLOAD_BYTES_MAX)}.`);
+  const format = h(
+    "select",
+    { onchange: () => setText(note, FORMATS[format.value].note) },
+    options(Object.keys(FORMATS), (one) => FORMATS[one].label),
+  );
+  const status = h(
+    "p",
+    { role: "status" },
+    `Downloads all pages, up to ${plural(DOWNLOAD_ITEMS_MAX, "item")} or ${bytes(DOWNLOAD_BYTES_MAX)}.`,
+  );
   let result = null;
-  const start = button("Download", () => guard(async (signal) => {
-    if (!result) {
-      result = await collect(pages(signal), (count) => setText(status, `Read ${plural(count, "item")}…`));
-      signal.throwIfAborted();
-      if (!result.isComplete) {
-        setText(status, `The result exceeds the limit of ${plural(DOWNLOAD_ITEMS_MAX, "item")} or ${bytes(DOWNLOAD_BYTES_MAX)}. To save a whole table, run: trizone export TABLE FILE`);
-        status.className = "warn-text";
-        setText(start, `Download the first ${plural(result.items.length, "item")}`);
-        return STAY_OPEN;
-      }
-    }
-    const { type, lines } = FORMATS[format.value];
-    save(`${name}${result.isComplete ? "" : `-first-${result.items.length}`}.${format.value}`, type, lines(result.items, keys));
-  }), { class: "primary" });
+  const start = button(
+    "Download",
+    () =>
+      guard(async (signal) => {
+        if (!result) {
+          result = await collect(pages(signal), (count) => setText(status, `Read ${plural(count, "item")}…`));
+          signal.throwIfAborted();
+          if (!result.isComplete) {
+            setText(
+              status,
+              `The result exceeds the limit of ${plural(DOWNLOAD_ITEMS_MAX, "item")} or ${bytes(DOWNLOAD_BYTES_MAX)}. To save a whole table, run: trizone export TABLE FILE`,
+            );
+            status.className = "warn-text";
+            setText(start, `Download the first ${plural(result.items.length, "item")}`);
+            return STAY_OPEN;
+          }
+        }
+        const { type, lines } = FORMATS[format.value];
+        save(
+          `${name}${result.isComplete ? "" : `-first-${result.items.length}`}.${format.value}`,
+          type,
+          lines(result.items, keys),
+        );
+      }),
+    { class: "primary" },
+  );
   const guard = openDialog("Download results", [field("Format", format), note, status], [start]);
 }

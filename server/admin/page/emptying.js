@@ -12,13 +12,25 @@ const BATCH_KEYS_MAX = 25;
 export async function emptyTable(call, table, signal, deleted, wait) {
   const { TableName } = table;
   const names = Object.fromEntries(keyNames(table).map((name, index) => [`#k${index}`, name]));
-  const scan = { TableName, ConsistentRead: true, Limit: PAGE_KEYS_MAX, ProjectionExpression: Object.keys(names).join(", "), ExpressionAttributeNames: names };
-  const deleteSome = retrying(async (operation, requests) => {
-    const { UnprocessedItems: unprocessed = {} } = await call(operation, { RequestItems: { [TableName]: requests } });
-    const [left = []] = Object.values(unprocessed);
-    if (left.length < requests.length) return left;
-    throw Object.assign(new Error("The table is not accepting deletes. Try again later."), { code: "ThrottlingException" });
-  }, signal, wait);
+  const scan = {
+    TableName,
+    ConsistentRead: true,
+    Limit: PAGE_KEYS_MAX,
+    ProjectionExpression: Object.keys(names).join(", "),
+    ExpressionAttributeNames: names,
+  };
+  const deleteSome = retrying(
+    async (operation, requests) => {
+      const { UnprocessedItems: unprocessed = {} } = await call(operation, { RequestItems: { [TableName]: requests } });
+      const [left = []] = Object.values(unprocessed);
+      if (left.length < requests.length) return left;
+      throw Object.assign(new Error("The table is not accepting deletes. Try again later."), {
+        code: "ThrottlingException",
+      });
+    },
+    signal,
+    wait,
+  );
   for await (const { Items: keys } of pagesOf(retrying(call, signal, wait), "Scan", scan)) {
     const pending = keys.map((Key) => ({ DeleteRequest: { Key } }));
     while (pending.length) {

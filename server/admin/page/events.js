@@ -21,7 +21,14 @@ export class Events {
   }
 
   list({ kind, text, partition = null }, atMs) {
-    this.root.prepend(h("li", { class: kind }, h("time", {}, when(atMs)), h("span", {}, partition === null ? text : h("a", { href: `#partition/${partition}` }, text))));
+    this.root.prepend(
+      h(
+        "li",
+        { class: kind },
+        h("time", {}, when(atMs)),
+        h("span", {}, partition === null ? text : h("a", { href: `#partition/${partition}` }, text)),
+      ),
+    );
     while (this.root.children.length > EVENTS_MAX) this.root.lastElementChild.remove();
   }
 

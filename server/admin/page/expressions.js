@@ -41,13 +41,16 @@ class Names {
 
   // Replaces each name in a path such as `address.lines[0]` with its placeholder.
   name(path) {
-    return path.split(".").map((step) => {
-      const [, name, index] = step.match(/^(.*?)((?:\[\d+\])*)$/);
-      const known = Object.keys(this.names).find((key) => this.names[key] === name);
-      const key = known ?? `#n${Object.keys(this.names).length}`;
-      this.names[key] = name;
-      return key + index;
-    }).join(".");
+    return path
+      .split(".")
+      .map((step) => {
+        const [, name, index] = step.match(/^(.*?)((?:\[\d+\])*)$/);
+        const known = Object.keys(this.names).find((key) => this.names[key] === name);
+        const key = known ?? `#n${Object.keys(this.names).length}`;
+        this.names[key] = name;
+        return key + index;
+      })
+      .join(".");
   }
 
   // A key attribute is not a path, so a dot is part of its name.
@@ -73,18 +76,30 @@ export function buildRequest(form) {
   if (form.strong) request.ConsistentRead = true;
   const isQuery = form.partition.values[0] !== "";
   if (isQuery) {
-    const conditions = [`${names.key(form.partition.name)} = ${names.value(typed(form.partition.type, form.partition.values[0]))}`];
+    const conditions = [
+      `${names.key(form.partition.name)} = ${names.value(typed(form.partition.type, form.partition.values[0]))}`,
+    ];
     if (form.sort && form.sort.values[0] !== "") {
       const values = form.sort.values.slice(0, valueCount(form.sort.condition));
-      conditions.push(SORT_CONDITIONS[form.sort.condition](names.key(form.sort.name), values.map((text) => names.value(typed(form.sort.type, text)))));
+      conditions.push(
+        SORT_CONDITIONS[form.sort.condition](
+          names.key(form.sort.name),
+          values.map((text) => names.value(typed(form.sort.type, text))),
+        ),
+      );
     }
     request.KeyConditionExpression = conditions.join(" AND ");
     if (form.descending) request.ScanIndexForward = false;
   }
-  const filters = form.filters.filter((filter) => filter.name.trim() !== "").map((filter) => {
-    const values = filter.values.slice(0, valueCount(filter.condition));
-    return FILTERS[filter.condition](names.name(filter.name.trim()), values.map((text) => names.value(typed(filter.type, text))));
-  });
+  const filters = form.filters
+    .filter((filter) => filter.name.trim() !== "")
+    .map((filter) => {
+      const values = filter.values.slice(0, valueCount(filter.condition));
+      return FILTERS[filter.condition](
+        names.name(filter.name.trim()),
+        values.map((text) => names.value(typed(filter.type, text))),
+      );
+    });
   if (filters.length) request.FilterExpression = filters.join(" AND ");
   if (Object.keys(names.names).length) request.ExpressionAttributeNames = names.names;
   if (Object.keys(names.values).length) request.ExpressionAttributeValues = names.values;
@@ -96,21 +111,31 @@ export function buildSearch(form) {
   const names = new Names();
   const elements = form.vector.replace(/"[LN]"\s*:/g, " ").match(/[^\s,"[\]{}]+/g) ?? [];
   const request = { TableName: form.table, IndexName: form.index, TopK: form.topK, ReturnConsumedCapacity: "TOTAL" };
-  const conditions = form.conditions.filter(({ value }) => value !== "").map(({ name, type, value }) => `${names.key(name)} = ${names.value(typed(type, value))}`);
+  const conditions = form.conditions
+    .filter(({ value }) => value !== "")
+    .map(({ name, type, value }) => `${names.key(name)} = ${names.value(typed(type, value))}`);
   if (conditions.length) {
-    Object.assign(request, { SearchConditionExpression: conditions.join(" AND "), ExpressionAttributeNames: names.names, ExpressionAttributeValues: names.values });
+    Object.assign(request, {
+      SearchConditionExpression: conditions.join(" AND "),
+      ExpressionAttributeNames: names.names,
+      ExpressionAttributeValues: names.values,
+    });
   }
-  return { operation: "SearchVectors", request: { ...request, SearchVector: elements.map((text) => typed("N", text)) } };
+  return {
+    operation: "SearchVectors",
+    request: { ...request, SearchVector: elements.map((text) => typed("N", text)) },
+  };
 }
 
 export const vectorText = (index) =>
   `${index.VectorAttribute.AttributeName}, ${plural(index.Dimensions, "dimension")}, ${index.DistanceFunction.toLowerCase().replace("_", " ")}`;
 
 // Indented JSON with each vector on one line. The pattern includes line breaks, so it cannot match inside a string.
-export const indented = (value) => JSON.stringify(value, null, 2).replace(/\[\n(?: *\{\n *"N": "[^"\n]*"\n *\},?\n)+ *\]/g, (list) => {
-  const elements = JSON.parse(list);
-  return elements.length > NUMBERS_SHOWN_MAX ? JSON.stringify(elements) : list;
-});
+export const indented = (value) =>
+  JSON.stringify(value, null, 2).replace(/\[\n(?: *\{\n *"N": "[^"\n]*"\n *\},?\n)+ *\]/g, (list) => {
+    const elements = JSON.parse(list);
+    return elements.length > NUMBERS_SHOWN_MAX ? JSON.stringify(elements) : list;
+  });
 
 // An attribute's value, or undefined. Attributes may have names such as `constructor`, which every object inherits.
 export const attributeOf = (item, name) => (Object.hasOwn(item, name) ? item[name] : undefined);
@@ -144,11 +169,16 @@ export function shown(value) {
       return String(inner);
     case "L":
       if (inner.length > NUMBERS_SHOWN_MAX && inner.every((one) => "N" in one)) {
-        return `[${inner.slice(0, 3).map((one) => cut(one.N, 8)).join(", ")}, …] (${plural(inner.length, "number")})`;
+        return `[${inner
+          .slice(0, 3)
+          .map((one) => cut(one.N, 8))
+          .join(", ")}, …] (${plural(inner.length, "number")})`;
       }
       return `[${inner.map(shown).join(", ")}]`;
     case "M":
-      return `{${Object.entries(inner).map(([name, one]) => `${name}: ${shown(one)}`).join(", ")}}`;
+      return `{${Object.entries(inner)
+        .map(([name, one]) => `${name}: ${shown(one)}`)
+        .join(", ")}}`;
     case "SS":
     case "NS":
     case "BS":

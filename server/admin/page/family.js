@@ -9,8 +9,14 @@ import { bytes, count, plural, when } from "./format.js";
 const LINES = { "│": "through", "├": "fork", "└": "last" };
 // The column headings and their CSS classes.
 const HEADINGS = {
-  "Partition": "", "Hash range": "range", "Hashes": "wide", "Share": "number", "Size": "number", "Ops/s": "number",
-  "CPU": "number wide", "Origin": "origin",
+  Partition: "",
+  "Hash range": "range",
+  Hashes: "wide",
+  Share: "number",
+  Size: "number",
+  "Ops/s": "number",
+  CPU: "number wide",
+  Origin: "origin",
 };
 // The minimum width, which keeps the bar of a very narrow range visible.
 const BAR_PERCENT_MIN = 0.5;
@@ -22,7 +28,12 @@ const shown = (value, text) => (value === null ? "–" : text(value));
 
 function bar(kind, firstHash, lastHash) {
   const width = Math.max(BAR_PERCENT_MIN, percentOf(lastHash) - percentOf(firstHash));
-  return svg("rect", { class: kind, x: `${Math.min(percentOf(firstHash), 100 - width)}%`, width: `${width}%`, height: "100%" });
+  return svg("rect", {
+    class: kind,
+    x: `${Math.min(percentOf(firstHash), 100 - width)}%`,
+    width: `${width}%`,
+    height: "100%",
+  });
 }
 
 export class Family {
@@ -41,7 +52,10 @@ export class Family {
       const { size, operations, cpu, split } = this.rows.get(one.id);
       setText(size, shown(one.size_bytes, bytes));
       setText(operations, shown(one.operations_per_s, count));
-      setText(cpu, shown(one.cpu_percent, (percent) => `${Math.round(percent)}%`));
+      setText(
+        cpu,
+        shown(one.cpu_percent, (percent) => `${Math.round(percent)}%`),
+      );
       split.disabled = one.pending_split !== null || family.length + pending >= limit;
     }
   }
@@ -51,9 +65,18 @@ export class Family {
     this.shape = shape;
     this.rows = new Map(family.map((one) => [one.id, buildRow(one)]));
     const headings = Object.entries(HEADINGS).map(([text, kind]) => h("th", { scope: "col", class: kind }, text));
-    this.root.replaceChildren(h("table", {},
-      h("thead", {}, h("tr", {}, headings, h("th", { scope: "col" }, h("span", { class: "unseen" }, "Actions")))),
-      h("tbody", {}, [...this.rows.values()].map((row) => row.element))));
+    this.root.replaceChildren(
+      h(
+        "table",
+        {},
+        h("thead", {}, h("tr", {}, headings, h("th", { scope: "col" }, h("span", { class: "unseen" }, "Actions")))),
+        h(
+          "tbody",
+          {},
+          [...this.rows.values()].map((row) => row.element),
+        ),
+      ),
+    );
     this.root.style.setProperty("--depth-max", Math.max(0, ...family.map((one) => one.branch.length)));
     if (focused) document.getElementById(focused)?.focus({ preventScroll: true });
   }
@@ -61,20 +84,48 @@ export class Family {
 
 function buildRow(one) {
   const [size, operations, cpu] = ["number", "number", "number wide"].map((kind) => h("td", { class: kind }));
-  const split = button("Split", () => askToSplit(one), { id: `split-${one.id}`, "aria-label": `Split partition ${one.id}` });
+  const split = button("Split", () => askToSplit(one), {
+    id: `split-${one.id}`,
+    "aria-label": `Split partition ${one.id}`,
+  });
   const plan = one.pending_split;
   const hashes = `${one.first_hash.slice(0, 8)}–${one.last_hash.slice(0, 8)}`;
-  const element = h("tr", {},
-    h("th", { scope: "row" }, h("span", { class: "branch" }, [...one.branch].map((line) => h("span", { class: LINES[line] }))), `${one.id}`),
-    h("td", { class: "range" }, svg("svg", { role: "img", "aria-label": hashes },
-      bar("owned", one.first_hash, one.last_hash), plan && bar("leaving", plan.first_hash, one.last_hash))),
+  const element = h(
+    "tr",
+    {},
+    h(
+      "th",
+      { scope: "row" },
+      h(
+        "span",
+        { class: "branch" },
+        [...one.branch].map((line) => h("span", { class: LINES[line] })),
+      ),
+      `${one.id}`,
+    ),
+    h(
+      "td",
+      { class: "range" },
+      svg(
+        "svg",
+        { role: "img", "aria-label": hashes },
+        bar("owned", one.first_hash, one.last_hash),
+        plan && bar("leaving", plan.first_hash, one.last_hash),
+      ),
+    ),
     h("td", { class: "wide", title: `${one.first_hash}–${one.last_hash}` }, h("code", {}, hashes)),
     h("td", { class: "number" }, one.share < 0.001 ? "<0.1%" : `${(100 * one.share).toFixed(1)}%`),
-    size, operations, cpu,
-    h("td", { class: "origin" },
+    size,
+    operations,
+    cpu,
+    h(
+      "td",
+      { class: "origin" },
       h("span", {}, one.parent && `Split from ${one.parent} at ${when(one.created_at_ms)} ${one.cause}`),
-      plan && h("span", { class: "warn-text" }, `Being split ${one.pending_cause}, creating ${plan.child}`)),
-    h("td", {}, h("div", { class: "buttons" }, split)));
+      plan && h("span", { class: "warn-text" }, `Being split ${one.pending_cause}, creating ${plan.child}`),
+    ),
+    h("td", {}, h("div", { class: "buttons" }, split)),
+  );
   element.style.setProperty("--depth", one.branch.length);
   return { element, size, operations, cpu, split };
 }

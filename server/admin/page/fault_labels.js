@@ -1,11 +1,30 @@
 // Turns the names and descriptions in the table of faults into the plain words of the console's form. Pure.
 
 const LABELS = {
-  victim: "Target", to: "Other end", only: "Links to", for: "Duration", ms: "Delay", percent: "Frames dropped", bytes_per_s: "Bandwidth",
-  offset_ms: "Clock offset", drift_ppm: "Clock drift", skip: "Requests to skip", count: "Number of faults", skip_writes: "Writes seen",
-  entries: "Unprocessed entries", error: "Error code", close: "Close the connection",
+  victim: "Target",
+  to: "Other end",
+  only: "Links to",
+  for: "Duration",
+  ms: "Delay",
+  percent: "Frames dropped",
+  bytes_per_s: "Bandwidth",
+  offset_ms: "Clock offset",
+  drift_ppm: "Clock drift",
+  skip: "Requests to skip",
+  count: "Number of faults",
+  skip_writes: "Writes seen",
+  entries: "Unprocessed entries",
+  error: "Error code",
+  close: "Close the connection",
 };
-const UNITS = [[/^for$/, "seconds"], [/(^|_)ms$/, "ms"], [/^percent$/, "%"], [/^bytes_per_s$/, "bytes/s"], [/_ppm$/, "ppm"], [/^probability$/, "0 to 1"]];
+const UNITS = [
+  [/^for$/, "seconds"],
+  [/(^|_)ms$/, "ms"],
+  [/^percent$/, "%"],
+  [/^bytes_per_s$/, "bytes/s"],
+  [/_ppm$/, "ppm"],
+  [/^probability$/, "0 to 1"],
+];
 
 export const spaced = (name) => name.replace(/[-_]/g, " ");
 export const labelOf = (name) => LABELS[name] ?? name[0].toUpperCase() + spaced(name.slice(1).replace(/_ms$/, ""));
@@ -20,7 +39,9 @@ export function plainText(text, { parameters }) {
   const choices = parameters.flatMap((parameter) => parameter.choices);
   return text
     .replaceAll("the victim", "the target")
-    .replace(/^([a-z, -]+): /, (all, kinds) => (kinds.split(", ").every((kind) => choices.includes(kind)) ? `For ${spaced(kinds)}: ` : all))
+    .replace(/^([a-z, -]+): /, (all, kinds) =>
+      kinds.split(", ").every((kind) => choices.includes(kind)) ? `For ${spaced(kinds)}: ` : all,
+    )
     .replace(/`([^`]*)`|\w+_\w+/g, (all, code) => {
       if (parameters.some(({ name }) => name === (code ?? all))) return `“${labelOf(code ?? all)}”`;
       return code === undefined ? all : `“${code}”`;

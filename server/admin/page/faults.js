@@ -43,7 +43,10 @@ export class FaultControls {
     const { fault_injection: isOn, enable_faults_command: command } = (this.snapshot = snapshot);
     byId("fault-tools").hidden = !isOn;
     byId("fault-hint").hidden = isOn;
-    setText(byId("fault-hint-how"), command ? "run" : "restart every node and router with this setting in cluster.yaml:");
+    setText(
+      byId("fault-hint-how"),
+      command ? "run" : "restart every node and router with this setting in cluster.yaml:",
+    );
     setText(byId("fault-hint-code"), command || "fault_injection: {enabled: true}");
     this.listFaults(snapshot);
   }
@@ -54,50 +57,97 @@ export class FaultControls {
     list.hidden = !faults.length;
     while (list.children.length > faults.length) list.lastChild.remove();
     faults.forEach((fault, index) => {
-      const row = list.children[index] ?? list.appendChild(h("li", {}, h("span"), h("span", { class: "left" }), h("p", { class: "more" })));
+      const row =
+        list.children[index] ??
+        list.appendChild(h("li", {}, h("span"), h("span", { class: "left" }), h("p", { class: "more" })));
       const down = nodes.find((node) => node.state === "down" && stopsProcess(fault, node.id));
-      const advice = down && (down.restart_obstacle || (isOn ? "Choose Restart or Heal all." : `Start it with: ${down.start_command}`));
+      const advice =
+        down &&
+        (down.restart_obstacle || (isOn ? "Choose Restart or Heal all." : `Start it with: ${down.start_command}`));
       [fault.text, timeLeft(fault), advice ?? ""].forEach((text, part) => setText(row.children[part], text));
     });
   }
 
   // The buttons of a "node" or a "zone". A fault that needs another argument opens the form.
   buttons(kind, victim) {
-    return h("div", { class: "buttons", role: "group", "aria-label": `Faults for ${victim}` }, Object.entries(SHORTCUTS[kind]).map(([fault, preset]) => {
-      const { description, parameters } = faultNamed(fault);
-      const request = { fault, victim, ...preset };
-      const label = labelOf(fault);
-      const isComplete = parameters.every((parameter) => !parameter.is_required || parameter.name in request);
-      const title = `${requestText(request)}: ${plainText(description, { parameters })}`;
-      return isComplete ? button(label, () => this.press(request), { title }) : button(`${label}…`, () => this.openForm(fault, victim), { title });
-    }));
+    return h(
+      "div",
+      { class: "buttons", role: "group", "aria-label": `Faults for ${victim}` },
+      Object.entries(SHORTCUTS[kind]).map(([fault, preset]) => {
+        const { description, parameters } = faultNamed(fault);
+        const request = { fault, victim, ...preset };
+        const label = labelOf(fault);
+        const isComplete = parameters.every((parameter) => !parameter.is_required || parameter.name in request);
+        const title = `${requestText(request)}: ${plainText(description, { parameters })}`;
+        return isComplete
+          ? button(label, () => this.press(request), { title })
+          : button(`${label}…`, () => this.openForm(fault, victim), { title });
+      }),
+    );
   }
 
   openForm(name, victim) {
     const fields = h("div", { class: "fault-form" });
     const showFields = () => {
       const fault = faultNamed(choice.value);
-      fields.replaceChildren(h("p", {}, plainText(fault.description, fault)), ...fault.parameters.map((parameter) =>
-        h("div", {}, field(labelWithUnit(parameter.name), this.control(fault, parameter, victim)), h("p", { class: "more" }, plainText(parameter.description, fault)))));
+      fields.replaceChildren(
+        h("p", {}, plainText(fault.description, fault)),
+        ...fault.parameters.map((parameter) =>
+          h(
+            "div",
+            {},
+            field(labelWithUnit(parameter.name), this.control(fault, parameter, victim)),
+            h("p", { class: "more" }, plainText(parameter.description, fault)),
+          ),
+        ),
+      );
     };
-    const choice = select(FAULTS.map((fault) => fault.name), name, { onchange: showFields }, labelOf);
-    const inject = () => guard(() => {
-      const given = [...fields.querySelectorAll("[name]")].filter((input) => input.value || input.validity.badInput);
-      const valueOf = (input) => (input.type === "checkbox" ? input.checked : input.type === "number" && input.value ? input.valueAsNumber : input.value);
-      return this.send({ fault: choice.value, ...Object.fromEntries(given.map((input) => [input.name, valueOf(input)])) })
-        .catch((error) => Promise.reject(new Error(plainText(error.message, faultNamed(choice.value)))));
-    });
+    const choice = select(
+      FAULTS.map((fault) => fault.name),
+      name,
+      { onchange: showFields },
+      labelOf,
+    );
+    const inject = () =>
+      guard(() => {
+        const given = [...fields.querySelectorAll("[name]")].filter((input) => input.value || input.validity.badInput);
+        const valueOf = (input) =>
+          input.type === "checkbox"
+            ? input.checked
+            : input.type === "number" && input.value
+              ? input.valueAsNumber
+              : input.value;
+        return this.send({
+          fault: choice.value,
+          ...Object.fromEntries(given.map((input) => [input.name, valueOf(input)])),
+        }).catch((error) => Promise.reject(new Error(plainText(error.message, faultNamed(choice.value)))));
+      });
     showFields();
-    const guard = openDialog("Inject a fault", [field("Fault", choice), fields], [button("Inject", inject, { class: "primary" })]);
+    const guard = openDialog(
+      "Inject a fault",
+      [field("Fault", choice), fields],
+      [button("Inject", inject, { class: "primary" })],
+    );
   }
 
   control(fault, { name, type, choices, default: value, is_required: isRequired }, victim = this.snapshot.nodes[0].id) {
     const processes = [...this.snapshot.nodes, ...(fault.victims === "links" ? this.snapshot.routers : [])];
     const names = [...processes.map(({ id }) => id), ...new Set(this.snapshot.nodes.map(({ az }) => az))];
     if (name === "victim") return select(names, victim, { name });
-    if (name === "to") return isRequired ? select(names, names.find((other) => other !== victim), { name }) : select(["", ...names], "", { name }, (other) => other || "the rest of the cluster");
+    if (name === "to")
+      return isRequired
+        ? select(
+            names,
+            names.find((other) => other !== victim),
+            { name },
+          )
+        : select(["", ...names], "", { name }, (other) => other || "the rest of the cluster");
     if (choices.length) return select(choices, value ?? choices[0], { name }, spaced);
-    return h("input", { name, type: { bool: "checkbox", str: "text" }[type] ?? "number", value: name === "for" ? byId("heal-after").value : value });
+    return h("input", {
+      name,
+      type: { bool: "checkbox", str: "text" }[type] ?? "number",
+      value: name === "for" ? byId("heal-after").value : value,
+    });
   }
 
   press(request, events = this.events) {
@@ -109,8 +159,14 @@ export class FaultControls {
     const token = sessionStorage.getItem("fault-token");
     events.add({ text: `requested: ${requestText(request)}` });
     try {
-      const errors = await injectFault(isTimed ? { for: Number(byId("heal-after").value), ...request } : request, token);
-      const text = failuresText(request.action === "heal-all" ? "Could not heal" : `${requestText(request)} failed on`, errors);
+      const errors = await injectFault(
+        isTimed ? { for: Number(byId("heal-after").value), ...request } : request,
+        token,
+      );
+      const text = failuresText(
+        request.action === "heal-all" ? "Could not heal" : `${requestText(request)} failed on`,
+        errors,
+      );
       if (text) events.add({ kind: "bad", text });
     } catch (error) {
       if (error.status !== 401) throw new Error(error.message);
@@ -120,22 +176,41 @@ export class FaultControls {
 
   // Prompts for the token, which the router supplies only for its own user on its own machine, and only on Linux.
   askToken(request, events, wrong) {
-    const submit = button("Submit", () => guard(() => {
-      sessionStorage.setItem("fault-token", input.value.trim());
-      this.press(request, events);
-    }), { class: "primary" });
+    const submit = button(
+      "Submit",
+      () =>
+        guard(() => {
+          sessionStorage.setItem("fault-token", input.value.trim());
+          this.press(request, events);
+        }),
+      { class: "primary" },
+    );
     const input = clickOnEnter(h("input", { type: "password", name: "token", autocomplete: "off" }), submit);
-    const reason = h("p", {}, "The router cannot verify that you are the user who started it, so fault injection requires the cluster's fault token. Enter the contents of the file ", h("code", {}, "fault-token"),
-      " in the data directory, or the value of ", h("code", {}, "TRIZONE_FAULT_TOKEN"), ".");
-    const guard = openDialog("Fault token", [reason, wrong && alertOf(`Authentication failed: ${wrong}.`), field("Token", input)], [submit]);
+    const reason = h(
+      "p",
+      {},
+      "The router cannot verify that you are the user who started it, so fault injection requires the cluster's fault token. Enter the contents of the file ",
+      h("code", {}, "fault-token"),
+      " in the data directory, or the value of ",
+      h("code", {}, "TRIZONE_FAULT_TOKEN"),
+      ".",
+    );
+    const guard = openDialog(
+      "Fault token",
+      [reason, wrong && alertOf(`Authentication failed: ${wrong}.`), field("Token", input)],
+      [submit],
+    );
   }
 }
 
 // Describes a request in the words of `trizone fault`.
 function requestText({ action, target, fault, victim, to, kind, ...values }) {
-  const given = (faultNamed(fault)?.parameters ?? []).filter(({ name, default: usual }) => name in values && values[name] !== usual);
+  const given = (faultNamed(fault)?.parameters ?? []).filter(
+    ({ name, default: usual }) => name in values && values[name] !== usual,
+  );
   const flags = given.map(({ name }) => `--${name.replaceAll("_", "-")} ${values[name]}`);
   return [action?.replace("-", " "), target, fault, victim, to, kind, ...flags].filter(Boolean).join(" ");
 }
 
-const select = (values, value, properties, text) => Object.assign(h("select", properties, options(values, text)), { value });
+const select = (values, value, properties, text) =>
+  Object.assign(h("select", properties, options(values, text)), { value });

@@ -19,7 +19,9 @@ export const jsonLines = (items) => items.map(jsonLine);
 export function csvLines(items, keys) {
   const columns = columnsOf(items, keys);
   if (columns.length > COLUMNS_MAX || columns.length * items.length > CELLS_MAX) {
-    throw new Error(`These items have too many different attribute names for CSV (${columns.length}). Download them as JSON.`);
+    throw new Error(
+      `These items have too many different attribute names for CSV (${columns.length}). Download them as JSON.`,
+    );
   }
   const rows = items.map((item) => csvLine(columns.map((name) => csvField(attributeOf(item, name)))));
   return [BYTE_ORDER_MARK, csvLine(columns.map(asText)), ...rows];

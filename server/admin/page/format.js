@@ -28,7 +28,8 @@ export const clock = (atMs) => new Date(atMs).toLocaleTimeString("en-GB");
 export const moment = (atMs) => (atMs ? new Date(atMs).toLocaleString("sv-SE") : "–");
 
 // The time of day, with the date unless it is today.
-export const when = (atMs) => (new Date(atMs).toDateString() === new Date().toDateString() ? clock(atMs) : moment(atMs));
+export const when = (atMs) =>
+  new Date(atMs).toDateString() === new Date().toDateString() ? clock(atMs) : moment(atMs);
 
 export const DEFAULT_REGION = "us-east-1";
 

@@ -4,8 +4,14 @@ import { byId, h, setText } from "./dom.js";
 import { count } from "./format.js";
 import { headline } from "./troubles.js";
 
-const problemRow = ({ page, subject, detail, more }) => h("li", {},
-  h("a", { href: `#${page}` }, subject), detail && h("span", { class: "detail" }, `: ${detail}`), more > 0 && ` (and ${count(more)} more)`);
+const problemRow = ({ page, subject, detail, more }) =>
+  h(
+    "li",
+    {},
+    h("a", { href: `#${page}` }, subject),
+    detail && h("span", { class: "detail" }, `: ${detail}`),
+    more > 0 && ` (and ${count(more)} more)`,
+  );
 
 let shownProblems = "";
 

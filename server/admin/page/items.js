@@ -13,7 +13,12 @@ export class ItemsTab {
 
   constructor(table, region) {
     Object.assign(this, { table, region });
-    this.results = new Results({ region, fileName: table.TableName, keys: keyNames(table), openItem: (row) => this.openItem(row) });
+    this.results = new Results({
+      region,
+      fileName: table.TableName,
+      keys: keyNames(table),
+      openItem: (row) => this.openItem(row),
+    });
     this.builder = new this.constructor.Builder(table, () => this.results.show(this.builder.request()));
     this.element = h("div", {}, this.builder.form, this.results.element);
   }
@@ -27,10 +32,18 @@ export class ItemsTab {
   // Reads the full, current item before editing it. A row may be partial (from an index) or stale (from an eventually
   // consistent read), and saving replaces the whole item.
   async openItem(row) {
-    const { table, region, results: { element } } = this;
+    const {
+      table,
+      region,
+      results: { element },
+    } = this;
     element.querySelector(":scope > .error")?.remove();
     try {
-      const { value } = await dynamodb("GetItem", { TableName: table.TableName, Key: keyOf(table, row), ConsistentRead: true }, region);
+      const { value } = await dynamodb(
+        "GetItem",
+        { TableName: table.TableName, Key: keyOf(table, row), ConsistentRead: true },
+        region,
+      );
       // In the meantime, the user may have selected another table or opened a dialog with a second click.
       if (!element.isConnected || document.querySelector("dialog[open]")) return;
       if (value.Item) editItem(table, region, value.Item, () => this.show());

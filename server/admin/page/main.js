@@ -41,7 +41,19 @@ const backups = new BackupsView(byId("view-backups"));
 const regions = new RegionsView(byId("view-regions"));
 const encryption = new EncryptionView(byId("view-encryption"));
 const dax = new DaxView(byId("view-dax"));
-const VIEWS = ["cluster", "partition", "data", "requests", "capacity", "transactions", "streams", "backups", "regions", "encryption", "dax"];
+const VIEWS = [
+  "cluster",
+  "partition",
+  "data",
+  "requests",
+  "capacity",
+  "transactions",
+  "streams",
+  "backups",
+  "regions",
+  "encryption",
+  "dax",
+];
 
 function showSnapshot(snapshot) {
   showHeader(snapshot);

@@ -16,7 +16,10 @@ const COLUMN_PX_WIDE = 190;
 function routerTexts(all, az) {
   const routers = all.filter((router) => router.az === az);
   const trouble = routers.filter((router) => router.reason).map(routerText);
-  return { names: routers.length ? `router ${listed(routers.map((router) => router.id))}` : "", trouble: trouble.join("; ") };
+  return {
+    names: routers.length ? `router ${listed(routers.map((router) => router.id))}` : "",
+    trouble: trouble.join("; "),
+  };
 }
 
 export class ClusterMap {
@@ -31,7 +34,11 @@ export class ClusterMap {
     this.snapshot = snapshot;
     this.links = linksOf(snapshot);
     this.canBreak ||= snapshot.fault_injection;
-    const shape = JSON.stringify([snapshot.nodes.map((node) => [node.id, node.az]), snapshot.partitions.map((one) => one.id), this.canBreak]);
+    const shape = JSON.stringify([
+      snapshot.nodes.map((node) => [node.id, node.az]),
+      snapshot.partitions.map((one) => one.id),
+      this.canBreak,
+    ]);
     if (shape !== this.shape) this.build(shape);
     for (const node of snapshot.nodes) this.updateNode(node);
     for (const [az, zone] of this.zones) this.updateZone(az, zone);
@@ -47,14 +54,31 @@ export class ClusterMap {
     this.nodes = new Map(nodes.map((node) => [node.id, this.buildNode(node)]));
     this.zones = new Map();
     for (const az of new Set(nodes.map((node) => node.az))) {
-      this.zones.set(az, this.buildZone(az, nodes.filter((node) => node.az === az)));
+      this.zones.set(
+        az,
+        this.buildZone(
+          az,
+          nodes.filter((node) => node.az === az),
+        ),
+      );
     }
     this.replicas = new Map();
     this.bands = new Map([...this.zones.keys()].map((az) => [az, svg("rect", { class: "band", rx: 6, y: -8 })]));
     this.rows = new Map(partitions.map((one) => [one.id, this.buildRow(one)]));
     this.network = svg("g", { class: "network", role: "img" });
-    this.drawing = svg("svg", { role: "group" }, [...this.bands.values()], this.network, [...this.rows.values()].map((row) => row.group));
-    const grid = h("div", { class: "zones" }, h("span"), [...this.zones.values()].map((zone) => zone.card));
+    this.drawing = svg(
+      "svg",
+      { role: "group" },
+      [...this.bands.values()],
+      this.network,
+      [...this.rows.values()].map((row) => row.group),
+    );
+    const grid = h(
+      "div",
+      { class: "zones" },
+      h("span"),
+      [...this.zones.values()].map((zone) => zone.card),
+    );
     grid.style.setProperty("--nodes", nodes.length);
     this.grid = h("div", { class: "map-inner" }, grid, this.drawing);
     this.grid.style.setProperty("--nodes", nodes.length);
@@ -66,7 +90,10 @@ export class ClusterMap {
     const state = h("span", { class: "state" });
     const more = h("p", { class: "more" });
     const buttons = this.canBreak && this.faults.buttons("node", node.id);
-    const restart = button("Restart", () => this.faults.press({ action: "restart", target: node.id }), { class: "primary", "aria-label": `Restart ${node.id}` });
+    const restart = button("Restart", () => this.faults.press({ action: "restart", target: node.id }), {
+      class: "primary",
+      "aria-label": `Restart ${node.id}`,
+    });
     const membership = h("span", { class: "membership" });
     const marks = h("p", { class: "marks" });
     const card = h("div", { class: "node" }, h("h4", {}, node.id), state, membership, restart, buttons, more, marks);
@@ -77,10 +104,17 @@ export class ClusterMap {
     const state = h("span", { class: "state" });
     const trouble = h("p", { class: "more bad" });
     const buttons = this.canBreak && this.faults.buttons("zone", az);
-    const card = h("section", { class: "zone", "aria-label": az },
+    const card = h(
+      "section",
+      { class: "zone", "aria-label": az },
       h("div", { class: "zone-head" }, h("h3", {}, az), state, buttons),
       trouble,
-      h("div", { class: "zone-nodes" }, nodes.map((node) => this.nodes.get(node.id).card)));
+      h(
+        "div",
+        { class: "zone-nodes" },
+        nodes.map((node) => this.nodes.get(node.id).card),
+      ),
+    );
     card.style.gridColumn = `span ${nodes.length}`;
     return { card, state, trouble, nodes: nodes.map((node) => node.id) };
   }
@@ -90,7 +124,21 @@ export class ClusterMap {
     const track = svg("g");
     const leader = svg("circle", { class: "leader moving", r: 8 });
     const cells = svg("g");
-    return { label, track, leader, cells, group: svg("a", { href: `#partition/${partition.id}`, "data-partition": partition.id }, svg("title", {}, `Open ${partitionName(partition.id)}`), track, cells, leader, label) };
+    return {
+      label,
+      track,
+      leader,
+      cells,
+      group: svg(
+        "a",
+        { href: `#partition/${partition.id}`, "data-partition": partition.id },
+        svg("title", {}, `Open ${partitionName(partition.id)}`),
+        track,
+        cells,
+        leader,
+        label,
+      ),
+    };
   }
 
   updateNode(node) {
@@ -99,15 +147,28 @@ export class ClusterMap {
     card.dataset.membership = node.membership;
     card.classList.toggle("retired", node.retired);
     setText(membership, node.membership === "active" ? "" : node.membership);
-    setText(state, node.state === "up" ? `leads ${plural(this.snapshot.partitions.filter(({ id, leader }) => id && leader === node.id).length, "partition")}` : stateText(node));
-    const others = this.snapshot.nodes.filter((one) => one.id !== node.id && one.state === "up" && !one.retired).map((one) => one.id);
+    setText(
+      state,
+      node.state === "up"
+        ? `leads ${plural(this.snapshot.partitions.filter(({ id, leader }) => id && leader === node.id).length, "partition")}`
+        : stateText(node),
+    );
+    const others = this.snapshot.nodes
+      .filter((one) => one.id !== node.id && one.state === "up" && !one.retired)
+      .map((one) => one.id);
     const unreachable = others.filter((id) => !node.peers.includes(id));
     const outage = this.snapshot.history.outages[node.id];
-    let text = outage && `${stateText(node)} since ${when(outage.since_ms)}${outage.may_be_older ? " or earlier" : ""}: ${node.reason}`;
-    if (node.state === "up") text = unreachable.length ? `cannot reach ${listed(unreachable)}` : `up for ${duration(node.uptime_s)}`;
+    let text =
+      outage &&
+      `${stateText(node)} since ${when(outage.since_ms)}${outage.may_be_older ? " or earlier" : ""}: ${node.reason}`;
+    if (node.state === "up")
+      text = unreachable.length ? `cannot reach ${listed(unreachable)}` : `up for ${duration(node.uptime_s)}`;
     more.classList.toggle("bad", !node.retired && (node.state !== "up" || unreachable.length > 0));
     setText(more, text);
-    replaceIfChanged(marks, nodeMarks(node, this.snapshot.active_faults).map((mark) => h("span", {}, mark)));
+    replaceIfChanged(
+      marks,
+      nodeMarks(node, this.snapshot.active_faults).map((mark) => h("span", {}, mark)),
+    );
     restart.hidden = !this.canBreak || node.state !== "down" || Boolean(node.restart_obstacle);
     for (const control of buttons ? buttons.children : []) control.disabled = node.state !== "up";
   }
@@ -141,7 +202,10 @@ export class ClusterMap {
       column += zone.nodes.length;
     }
     replaceIfChanged(this.network, drawNetwork(this.snapshot, this.links, at, columnPx));
-    this.network.setAttribute("aria-label", `Network: ${this.links.filter(isTroubled).map(linkText).join("; ") || "no link is cut or slow"}`);
+    this.network.setAttribute(
+      "aria-label",
+      `Network: ${this.links.filter(isTroubled).map(linkText).join("; ") || "no link is cut or slow"}`,
+    );
     const seen = new Set();
     partitions.forEach((partition, index) => this.drawRow(partition, NETWORK_PX + 4 + rowPx * (index + 0.5), at, seen));
     for (const [key, cell] of this.replicas) {
@@ -167,7 +231,9 @@ export class ClusterMap {
       if (!at.has(replica.node)) continue;
       const key = `${partition.id}/${replica.node}`;
       seen.add(key);
-      const move = this.snapshot.moves.find((one) => one.partition === partition.id && one.destination === replica.node);
+      const move = this.snapshot.moves.find(
+        (one) => one.partition === partition.id && one.destination === replica.node,
+      );
       this.drawReplica(this.replicas.get(key) ?? this.addReplica(key, row), replica, move, at.get(replica.node), y);
     }
   }
@@ -176,12 +242,18 @@ export class ClusterMap {
   tracks({ leader, replicas }, y, at) {
     const members = replicas.map(({ node }) => node).filter((node) => at.has(node));
     const hub = at.has(leader) ? leader : members[0];
-    const links = this.links.filter(({ one, other }) => [one.id, other.id].includes(hub) && members.includes(one.id) && members.includes(other.id));
+    const links = this.links.filter(
+      ({ one, other }) => [one.id, other.id].includes(hub) && members.includes(one.id) && members.includes(other.id),
+    );
     return links.map(({ one, other, state }) => {
       const [x1, x2] = [at.get(one.id), at.get(other.id)];
       // A line curves around a replica that it passes, if the lines would otherwise hide each other's state.
       const isCurved = links.some(isTroubled) && members.some((node) => x1 < at.get(node) && at.get(node) < x2);
-      return svg("path", { class: "track", "data-state": state, d: `M${x1} ${y}Q${(x1 + x2) / 2} ${isCurved ? y + 24 : y} ${x2} ${y}` });
+      return svg("path", {
+        class: "track",
+        "data-state": state,
+        d: `M${x1} ${y}Q${(x1 + x2) / 2} ${isCurved ? y + 24 : y} ${x2} ${y}`,
+      });
     });
   }
 
@@ -218,10 +290,12 @@ const stateText = (node) => (node.state === "silent" ? "not responding" : node.s
 export const isReplicaBehind = (replica) => replica.lag > 0 && replica.behind_ms > 0;
 
 function describe(snapshot) {
-  const leaders = snapshot.nodes.filter((node) => node.leads).map((node) => {
-    const led = snapshot.partitions.filter((one) => one.leader === node.id).map((one) => partitionName(one.id));
-    return `${node.id} leads ${listed(led)}`;
-  });
+  const leaders = snapshot.nodes
+    .filter((node) => node.leads)
+    .map((node) => {
+      const led = snapshot.partitions.filter((one) => one.leader === node.id).map((one) => partitionName(one.id));
+      return `${node.id} leads ${listed(led)}`;
+    });
   const without = snapshot.partitions.filter((one) => !one.leader).map((one) => partitionName(one.id));
   return [...leaders, without.length ? `no leader for ${listed(without)}` : ""].filter(Boolean).join("; ");
 }

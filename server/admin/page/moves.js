@@ -24,8 +24,11 @@ export class Moves {
 
 function moveRow({ partition, source, destination, phase, copied_bytes: copied, percent }) {
   const route = `${partitionName(partition)} from ${source} to ${destination}`;
-  return h("li", {},
+  return h(
+    "li",
+    {},
     h("progress", { max: 100, value: percent, "aria-label": route }),
     h("span", {}, route),
-    h("span", { class: "more" }, phase === "copying" ? `copying, ${bytes(copied)} (about ${percent} %)` : phase));
+    h("span", { class: "more" }, phase === "copying" ? `copying, ${bytes(copied)} (about ${percent} %)` : phase),
+  );
 }

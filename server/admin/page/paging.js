@@ -27,7 +27,8 @@ export function retrying(call, signal, wait = sleep) {
 
 // The members that a request needs in order to continue after `response`, or null after the last page.
 export function continuation(operation, response) {
-  if (operation === "Scan" || operation === "Query") return response.LastEvaluatedKey ? { ExclusiveStartKey: response.LastEvaluatedKey } : null;
+  if (operation === "Scan" || operation === "Query")
+    return response.LastEvaluatedKey ? { ExclusiveStartKey: response.LastEvaluatedKey } : null;
   return response.NextToken ? { NextToken: response.NextToken } : null;
 }
 

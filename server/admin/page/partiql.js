@@ -9,8 +9,14 @@ export class PartiqlTab {
   constructor(table, region) {
     // A statement may name any table, so the file is not named after this one.
     const results = new Results({ region, fileName: "results", keys: keyNames(table) });
-    const onkeydown = (event) => event.key === "Enter" && (event.ctrlKey || event.metaKey) && !event.repeat && form.requestSubmit();
-    const statement = h("textarea", { rows: 4, spellcheck: "false", value: `SELECT * FROM "${table.TableName}"`, onkeydown });
+    const onkeydown = (event) =>
+      event.key === "Enter" && (event.ctrlKey || event.metaKey) && !event.repeat && form.requestSubmit();
+    const statement = h("textarea", {
+      rows: 4,
+      spellcheck: "false",
+      value: `SELECT * FROM "${table.TableName}"`,
+      onkeydown,
+    });
     const [consistency, limit] = [consistencyChoice(), pageSizeChoice()];
     const onsubmit = (event) => {
       event.preventDefault();
@@ -20,12 +26,18 @@ export class PartiqlTab {
       if (consistency.value === "strong") request.ConsistentRead = true;
       results.show({ operation: "ExecuteStatement", request });
     };
-    const form = h("form", { class: "builder", "aria-label": "PartiQL", onsubmit },
+    const form = h(
+      "form",
+      { class: "builder", "aria-label": "PartiQL", onsubmit },
       field("Statement", statement),
       h("div", { class: "fields" }, field("Consistency", consistency), field("Page size", limit)),
-      h("div", { class: "form-end" },
+      h(
+        "div",
+        { class: "form-end" },
         h("button", { class: "primary", onclick: (event) => event.detail > 1 && event.preventDefault() }, "Run"),
-        h("span", { class: "more" }, "or press Ctrl+Enter")));
+        h("span", { class: "more" }, "or press Ctrl+Enter"),
+      ),
+    );
     this.element = h("div", {}, form, results.element);
   }
 

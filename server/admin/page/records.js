@@ -23,11 +23,24 @@ function imageText(image = {}, keys = {}) {
 
 function recordRow(record) {
   const { Keys: keys, OldImage: before, NewImage: after, ApproximateCreationDateTime: atS } = record.dynamodb;
-  const open = () => openDialog("Stream record", [h("pre", { tabindex: 0, role: "region", "aria-label": "Record as JSON" }, JSON.stringify(record, null, 2))], []);
-  return labelled(HEADINGS, h("tr", {},
-    h("th", { scope: "row" }, button(when(atS * 1000), open, { class: "link", title: "Open the full record" })),
-    cell(record.userIdentity ? `${record.eventName} (expired)` : record.eventName),
-    [imageText(keys), imageText(before, keys), imageText(after, keys)].map((text) => h("td", { class: "said" }, text))));
+  const open = () =>
+    openDialog(
+      "Stream record",
+      [h("pre", { tabindex: 0, role: "region", "aria-label": "Record as JSON" }, JSON.stringify(record, null, 2))],
+      [],
+    );
+  return labelled(
+    HEADINGS,
+    h(
+      "tr",
+      {},
+      h("th", { scope: "row" }, button(when(atS * 1000), open, { class: "link", title: "Open the full record" })),
+      cell(record.userIdentity ? `${record.eventName} (expired)` : record.eventName),
+      [imageText(keys), imageText(before, keys), imageText(after, keys)].map((text) =>
+        h("td", { class: "said" }, text),
+      ),
+    ),
+  );
 }
 
 export class RecordsTab {
@@ -36,8 +49,14 @@ export class RecordsTab {
     Object.assign(this, { table, region });
     this.element = h("div", { class: "records" });
     if (!table.StreamSpecification?.StreamEnabled) {
-      this.element.append(h("p", { class: "more" }, "This table has no stream. Enable one to watch its changes."),
-        h("div", {}, button("Enable stream", () => askToEnableStream(table, region, changed), { class: "primary" })));
+      this.element.append(
+        h("p", { class: "more" }, "This table has no stream. Enable one to watch its changes."),
+        h(
+          "div",
+          {},
+          button("Enable stream", () => askToEnableStream(table, region, changed), { class: "primary" }),
+        ),
+      );
       return;
     }
     this.status = h("p", {});
@@ -47,9 +66,21 @@ export class RecordsTab {
     this.rows = list.tBodies[0];
     this.list = h("div", { class: "scroll", tabindex: 0, role: "region", "aria-label": "Stream records" }, list);
     this.element.append(
-      h("div", { class: "result-head" }, this.status,
-        h("div", { class: "actions" }, this.pause, button("Clear", () => this.restart(Date.now() / 1000)), button("Read from the start", () => this.restart(null)))),
-      this.trouble, this.list);
+      h(
+        "div",
+        { class: "result-head" },
+        this.status,
+        h(
+          "div",
+          { class: "actions" },
+          this.pause,
+          button("Clear", () => this.restart(Date.now() / 1000)),
+          button("Read from the start", () => this.restart(null)),
+        ),
+      ),
+      this.trouble,
+      this.list,
+    );
     this.restart(Date.now() / 1000);
   }
 
@@ -72,7 +103,8 @@ export class RecordsTab {
   async show() {
     if (!this.reader || this.isPolling) return;
     this.isPolling = true;
-    const isWanted = () => !this.isPaused && !this.reader.hasEnded && !document.hidden && this.element.offsetParent !== null;
+    const isWanted = () =>
+      !this.isPaused && !this.reader.hasEnded && !document.hidden && this.element.offsetParent !== null;
     while (isWanted()) {
       const { reader } = this;
       const result = await reader.poll(isWanted);
@@ -88,14 +120,22 @@ export class RecordsTab {
     this.isConnected = !error;
     this.rows.prepend(...records.slice(-RECORDS_SHOWN_MAX).reverse().map(recordRow));
     while (this.rows.children.length > RECORDS_SHOWN_MAX) this.rows.lastChild.remove();
-    const gap = this.reader.hasGap ? "Some records may be missing, because they were trimmed before they were read." : "";
+    const gap = this.reader.hasGap
+      ? "Some records may be missing, because they were trimmed before they were read."
+      : "";
     setText(this.trouble, error ? errorText(error) : gap);
     if (error && !isTransient(error)) this.setPaused(true);
     this.showStatus();
   }
 
   showStatus() {
-    const state = this.reader.hasEnded ? "The stream was disabled" : this.isPaused ? "Paused" : this.isConnected ? "Watching" : "Connecting";
+    const state = this.reader.hasEnded
+      ? "The stream was disabled"
+      : this.isPaused
+        ? "Paused"
+        : this.isConnected
+          ? "Watching"
+          : "Connecting";
     const since = this.reader.nowS === null ? "since the start" : `since ${when(this.reader.nowS * 1000)}`;
     const shownCount = this.count > RECORDS_SHOWN_MAX ? ` · showing the newest ${RECORDS_SHOWN_MAX}` : "";
     setText(this.status, `${state} · ${plural(this.count, "record")} ${since}${shownCount}`);

@@ -42,33 +42,59 @@ function arrow(pair, from, to, pick) {
   const aside = { x: ASIDE * dy, y: -ASIDE * dx };
   const at = (way, side = 0) => [from.x + aside.x + way * dx + side * dy, from.y + aside.y + way * dy - side * dx];
   const [begin, end] = [distanceToEdge(aside, dx, dy), length - distanceToEdge(aside, -dx, -dy)];
-  const text = ["replicating", "unknown", "lost"].includes(pair.state) ? lagText(pair) : `${pair.state}, ${lagText(pair)}`;
+  const text = ["replicating", "unknown", "lost"].includes(pair.state)
+    ? lagText(pair)
+    : `${pair.state}, ${lagText(pair)}`;
   const width = text.length * LETTER_WIDTH + 14;
   // Place the label near the target. In the middle, the labels of opposite or crossing arrows would overlap.
   const [onArrow, y] = at(begin + 0.7 * (end - begin));
   // Shift the label away from the opposite arrow.
   const x = onArrow + dy * (width / 2 - GAP);
-  const shared = { class: "flow", "data-tone": toneOf(pair), "data-state": pair.state, onpointerup: () => pick([pair.source, pair.target]) };
+  const shared = {
+    class: "flow",
+    "data-tone": toneOf(pair),
+    "data-state": pair.state,
+    onpointerup: () => pick([pair.source, pair.target]),
+  };
   return {
     labelBox: { x, y, width, height: LABEL_HEIGHT },
-    line: svg("g", shared, svg("path", { d: `M${at(begin)}L${at(end - 8)}` }), svg("polygon", { points: `${at(end)} ${at(end - 11, 5)} ${at(end - 11, -5)}` })),
-    label: svg("g", shared, svg("rect", { x: x - width / 2, y: y - LABEL_HEIGHT / 2, width, height: LABEL_HEIGHT, rx: 10 }), svg("text", { x, y }, text)),
+    line: svg(
+      "g",
+      shared,
+      svg("path", { d: `M${at(begin)}L${at(end - 8)}` }),
+      svg("polygon", { points: `${at(end)} ${at(end - 11, 5)} ${at(end - 11, -5)}` }),
+    ),
+    label: svg(
+      "g",
+      shared,
+      svg("rect", { x: x - width / 2, y: y - LABEL_HEIGHT / 2, width, height: LABEL_HEIGHT, rx: 10 }),
+      svg("text", { x, y }, text),
+    ),
   };
 }
 
 function box(region, { x, y }) {
   const widthMax = BOX.width - 16;
-  const fitted = region.name.length * LETTER_WIDTH > widthMax && { textLength: widthMax, lengthAdjust: "spacingAndGlyphs" };
-  return svg("g", { class: "region", "data-tone": region.is_lost ? "lost" : "well" },
+  const fitted = region.name.length * LETTER_WIDTH > widthMax && {
+    textLength: widthMax,
+    lengthAdjust: "spacingAndGlyphs",
+  };
+  return svg(
+    "g",
+    { class: "region", "data-tone": region.is_lost ? "lost" : "well" },
     svg("rect", { x: x - BOX.width / 2, y: y - BOX.height / 2, ...BOX, rx: 8 }),
     svg("text", { x, y: y - 9, class: "name", ...fitted }, region.name),
-    svg("text", { x, y: y + 11 }, region.is_lost ? "lost" : region.is_local ? "this cluster" : "another cluster"));
+    svg("text", { x, y: y + 11 }, region.is_lost ? "lost" : region.is_local ? "this cluster" : "another cluster"),
+  );
 }
 
 // `pick([source, target])` is called when an arrow is clicked.
 export function drawRegions({ regions, pairs }, pick, widthPx) {
-  const places = new Map(regions.map((one, number) => [one.name, placeOf(number, regions.length, widthPx < NARROW_PX)]));
-  const arrows = pairs.filter((one) => places.has(one.source) && places.has(one.target))
+  const places = new Map(
+    regions.map((one, number) => [one.name, placeOf(number, regions.length, widthPx < NARROW_PX)]),
+  );
+  const arrows = pairs
+    .filter((one) => places.has(one.source) && places.has(one.target))
     .map((one) => arrow(one, places.get(one.source), places.get(one.target), pick));
   const shapes = [...[...places.values()].map((place) => ({ ...place, ...BOX })), ...arrows.map((one) => one.labelBox)];
   const extent = (axis, size) => {
@@ -77,6 +103,11 @@ export function drawRegions({ regions, pairs }, pick, widthPx) {
   };
   const [[left, width], [top, height]] = [extent("x", "width"), extent("y", "height")];
   const label = regions.map((one) => one.name + (one.is_lost ? " (lost)" : "")).join(", ");
-  return svg("svg", { viewBox: `${left} ${top} ${width} ${height}`, width, height, role: "img", "aria-label": label },
-    arrows.map((one) => one.line), arrows.map((one) => one.label), regions.map((one) => box(one, places.get(one.name))));
+  return svg(
+    "svg",
+    { viewBox: `${left} ${top} ${width} ${height}`, width, height, role: "img", "aria-label": label },
+    arrows.map((one) => one.line),
+    arrows.map((one) => one.label),
+    regions.map((one) => box(one, places.get(one.name))),
+  );
 }

@@ -3,7 +3,8 @@
 import { OWN_REGION } from "./api.js";
 import { h } from "./dom.js";
 
-export const regionSelect = (onchange) => h("select", { "aria-label": "Region", hidden: true, onchange }, h("option", {}, OWN_REGION));
+export const regionSelect = (onchange) =>
+  h("select", { "aria-label": "Region", hidden: true, onchange }, h("option", {}, OWN_REGION));
 
 // Updates the list. The chosen region stays in it even after its last table is deleted.
 export function showRegions(select, regions) {

@@ -7,7 +7,8 @@ const LINK = "#sign-in=";
 const isRequired = document.querySelector('meta[name="sign-in"]').content === "required";
 
 function showSignedOut(reason) {
-  for (const element of [...byId("main").children, ...byId("top").children]) element.hidden = !element.matches("h1, #theme, #signed-out");
+  for (const element of [...byId("main").children, ...byId("top").children])
+    element.hidden = !element.matches("h1, #theme, #signed-out");
   byId("trouble").hidden = true;
   delete byId("top").dataset.state;
   setText(byId("signed-out-reason"), reason);

@@ -24,7 +24,10 @@ export class StreamReader {
     if (this.needsShards) await this.listShards().catch((error) => errors.push(error));
     for (const shard of this.shards?.values() ?? []) {
       if (shard.isDone || this.shards.get(shard.parent)?.isDone === false || !isWanted()) continue;
-      await this.read(shard).then((page) => records.push(...page), (error) => errors.push(error));
+      await this.read(shard).then(
+        (page) => records.push(...page),
+        (error) => errors.push(error),
+      );
     }
     const order = (record) => BigInt(record.dynamodb.SequenceNumber);
     records.sort((one, other) => Number(order(one) - order(other)));
@@ -40,7 +43,10 @@ export class StreamReader {
       description = (await this.call("DescribeStream", request)).StreamDescription;
       for (const { ShardId: id, ParentShardId: parent, SequenceNumberRange: range } of description.Shards) {
         const isDone = skipsPast && range.EndingSequenceNumber !== undefined;
-        shards.set(id, this.shards?.get(id) ?? { id, parent, isDone, start: skipsPast ? { ShardIteratorType: "LATEST" } : OLDEST });
+        shards.set(
+          id,
+          this.shards?.get(id) ?? { id, parent, isDone, start: skipsPast ? { ShardIteratorType: "LATEST" } : OLDEST },
+        );
       }
     } while (description.LastEvaluatedShardId);
     this.hasGap ||= [...(this.shards?.values() ?? [])].some((shard) => !shard.isDone && !shards.has(shard.id));
@@ -52,8 +58,15 @@ export class StreamReader {
   async read(shard) {
     try {
       if (!shard.iterator) await this.seek(shard);
-      const { Records: records, NextShardIterator: next } = await this.call("GetRecords", { ShardIterator: shard.iterator, Limit: PAGE_RECORDS_MAX });
-      if (records.length) shard.start = { ShardIteratorType: "AFTER_SEQUENCE_NUMBER", SequenceNumber: records.at(-1).dynamodb.SequenceNumber };
+      const { Records: records, NextShardIterator: next } = await this.call("GetRecords", {
+        ShardIterator: shard.iterator,
+        Limit: PAGE_RECORDS_MAX,
+      });
+      if (records.length)
+        shard.start = {
+          ShardIteratorType: "AFTER_SEQUENCE_NUMBER",
+          SequenceNumber: records.at(-1).dynamodb.SequenceNumber,
+        };
       shard.iterator = next;
       shard.isDone = !next;
       this.needsShards ||= shard.isDone;
@@ -70,7 +83,10 @@ export class StreamReader {
   async seek(shard) {
     // If the first iterator fails or expires, a later LATEST would skip the records in between.
     const { start } = shard;
-    if (start.ShardIteratorType === "LATEST") shard.start = { ShardIteratorType: "AT_TIMESTAMP", Timestamp: Math.floor(this.nowS) };
-    shard.iterator = (await this.call("GetShardIterator", { StreamArn: this.arn, ShardId: shard.id, ...start })).ShardIterator;
+    if (start.ShardIteratorType === "LATEST")
+      shard.start = { ShardIteratorType: "AT_TIMESTAMP", Timestamp: Math.floor(this.nowS) };
+    shard.iterator = (
+      await this.call("GetShardIterator", { StreamArn: this.arn, ShardId: shard.id, ...start })
+    ).ShardIterator;
   }
 }

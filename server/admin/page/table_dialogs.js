@@ -7,7 +7,12 @@ import { emptyTable } from "./emptying.js";
 import { listed, moment, plural } from "./format.js";
 
 const BACKUP_NAME_CHARACTERS_MAX = 255;
-const VIEW_TYPES = { NEW_AND_OLD_IMAGES: "new and old images", NEW_IMAGE: "new image", OLD_IMAGE: "old image", KEYS_ONLY: "keys only" };
+const VIEW_TYPES = {
+  NEW_AND_OLD_IMAGES: "new and old images",
+  NEW_IMAGE: "new image",
+  OLD_IMAGE: "old image",
+  KEYS_ONLY: "keys only",
+};
 
 export function clickOnEnter(input, target) {
   input.addEventListener("keydown", (event) => {
@@ -22,39 +27,76 @@ export function clickOnEnter(input, target) {
 // A field that enables the button `action` while it contains the table's name.
 function confirmation(name, action) {
   action.disabled = true;
-  const input = h("input", { autocomplete: "off", autocapitalize: "off", spellcheck: "false", oninput: () => (action.disabled = input.value.trim() !== name) });
+  const input = h("input", {
+    autocomplete: "off",
+    autocapitalize: "off",
+    spellcheck: "false",
+    oninput: () => (action.disabled = input.value.trim() !== name),
+  });
   return field(`Type ${name} to confirm`, clickOnEnter(input, action));
 }
 
 // `started(name)` is called with the name of the backup.
 export function askToBackUp({ TableName }, region, started) {
-  const create = button("Create backup", () => guard(async () => {
-    const { BackupDetails: backup } = await callsIn(region)("CreateBackup", { TableName, BackupName: name.value.trim() });
-    started(backup.BackupName);
-  }), { class: "primary" });
+  const create = button(
+    "Create backup",
+    () =>
+      guard(async () => {
+        const { BackupDetails: backup } = await callsIn(region)("CreateBackup", {
+          TableName,
+          BackupName: name.value.trim(),
+        });
+        started(backup.BackupName);
+      }),
+    { class: "primary" },
+  );
   const suffix = `-${moment(Date.now()).replaceAll(/[-:]/g, "").replace(" ", "-")}`;
-  const name = h("input", { value: TableName.slice(0, BACKUP_NAME_CHARACTERS_MAX - suffix.length) + suffix, autocomplete: "off" });
+  const name = h("input", {
+    value: TableName.slice(0, BACKUP_NAME_CHARACTERS_MAX - suffix.length) + suffix,
+    autocomplete: "off",
+  });
   const guard = openDialog(`Back up ${TableName}`, [field("Name of the backup", clickOnEnter(name, create))], [create]);
 }
 
 export function askToEnableStream({ TableName }, region, enabled) {
-  const view = h("select", {}, options(Object.keys(VIEW_TYPES), (one) => VIEW_TYPES[one]));
-  const enable = button("Enable", () => guard(async () => {
-    await callsIn(region)("UpdateTable", { TableName, StreamSpecification: { StreamEnabled: true, StreamViewType: view.value } });
-    enabled();
-  }), { class: "primary" });
+  const view = h(
+    "select",
+    {},
+    options(Object.keys(VIEW_TYPES), (one) => VIEW_TYPES[one]),
+  );
+  const enable = button(
+    "Enable",
+    () =>
+      guard(async () => {
+        await callsIn(region)("UpdateTable", {
+          TableName,
+          StreamSpecification: { StreamEnabled: true, StreamViewType: view.value },
+        });
+        enabled();
+      }),
+    { class: "primary" },
+  );
   const guard = openDialog(`Enable a stream on ${TableName}`, [field("Records contain", view)], [enable]);
 }
 
 export function askToDelete(table, region, deleted) {
   const { TableName } = table;
-  const remove = button("Delete table", () => guard(async () => {
-    await callsIn(region)("DeleteTable", { TableName });
-    deleted();
-  }), { class: "danger" });
+  const remove = button(
+    "Delete table",
+    () =>
+      guard(async () => {
+        await callsIn(region)("DeleteTable", { TableName });
+        deleted();
+      }),
+    { class: "danger" },
+  );
   const warning = `This permanently deletes the table ${TableName} in ${region} with all its items and indexes.`;
   const replicas = table.Replicas?.length > 0 ? " Its replicas in other regions are not deleted." : "";
-  const guard = openDialog(`Delete ${TableName}`, [h("p", {}, warning, replicas), confirmation(TableName, remove)], [remove]);
+  const guard = openDialog(
+    `Delete ${TableName}`,
+    [h("p", {}, warning, replicas), confirmation(TableName, remove)],
+    [remove],
+  );
 }
 
 function emptyingWarning(table, region) {
@@ -63,14 +105,20 @@ function emptyingWarning(table, region) {
     `This permanently deletes all items of ${table.TableName} in ${region}. The table keeps its settings, indexes and stream.`,
     table.GlobalTableVersion && `This is a global table, so the items are also deleted in ${others}.`,
     table.StreamSpecification?.StreamEnabled && "Consumers of the stream receive a record for each deleted item.",
-  ].filter(Boolean).join(" ");
+  ]
+    .filter(Boolean)
+    .join(" ");
 }
 
 // The table as it is now, which may differ from what the page shows. Throws if it must not be emptied.
 async function tableToEmpty(call, { TableName, TableId }) {
   const { Table: table } = await call("DescribeTable", { TableName });
-  if (table.TableId !== TableId) throw new Error(`${TableName} was deleted and created again. Reload the page to see the new table.`);
-  if (table.DeletionProtectionEnabled) throw new Error(`${TableName} cannot be emptied as it is currently protected against deletion. Disable deletion protection first.`);
+  if (table.TableId !== TableId)
+    throw new Error(`${TableName} was deleted and created again. Reload the page to see the new table.`);
+  if (table.DeletionProtectionEnabled)
+    throw new Error(
+      `${TableName} cannot be emptied as it is currently protected against deletion. Disable deletion protection first.`,
+    );
   return table;
 }
 

@@ -15,8 +15,14 @@ function tableText(name, own, isOn) {
 export class ThrottlingPanel {
   constructor() {
     this.texts = { table: h("span"), cluster: h("span") };
-    this.buttons = { table: button("", () => this.switchTable()), cluster: button("", () => this.set({ state: word(!this.report.on) })) };
-    this.rows = { table: h("li", {}, this.texts.table, this.buttons.table), cluster: h("li", {}, this.texts.cluster, this.buttons.cluster) };
+    this.buttons = {
+      table: button("", () => this.switchTable()),
+      cluster: button("", () => this.set({ state: word(!this.report.on) })),
+    };
+    this.rows = {
+      table: h("li", {}, this.texts.table, this.buttons.table),
+      cluster: h("li", {}, this.texts.cluster, this.buttons.cluster),
+    };
     this.list = h("ul", { class: "switches", "aria-live": "polite", hidden: true }, this.rows.table, this.rows.cluster);
     this.trouble = h("p", { class: "error", role: "alert" });
     this.outcome = h("p", { class: "error", role: "alert" });
@@ -56,7 +62,10 @@ export class ThrottlingPanel {
     this.rows.table.hidden = !table;
     setText(this.texts.table, tableText(table, own, this.isOn));
     setText(this.buttons.table, `Turn ${word(!this.isOn)} for this table`);
-    setText(this.texts.cluster, `${report.on ? "On" : "Off"} for the cluster${exceptions ? `, with ${plural(exceptions, "exception")}` : ""}.`);
+    setText(
+      this.texts.cluster,
+      `${report.on ? "On" : "Off"} for the cluster${exceptions ? `, with ${plural(exceptions, "exception")}` : ""}.`,
+    );
     setText(this.buttons.cluster, `Turn ${word(!report.on)} for all tables`);
   }
 

@@ -7,12 +7,16 @@ const NAMES_MAX = 6;
 const LINK_STATES = { cut: "cut", delay: "slow", loss: "slow", bandwidth: "slow" };
 const STOPS_PROCESS = ["down", "silent", "pause", "stall"];
 const NODE_MARKS = {
-  "slow-disk": "slow disk", "hang-reads": "disk hangs", "fail-sync": "failing disk", "full-disk": "full disk", clock: "skewed clock",
+  "slow-disk": "slow disk",
+  "hang-reads": "disk hangs",
+  "fail-sync": "failing disk",
+  "full-disk": "full disk",
+  clock: "skewed clock",
 };
 
 // The same words as in `trizone status` and `trizone fault list`.
 export const timeLeft = ({ kind, ms_left: msLeft }) =>
-  (kind === "silent" ? "" : msLeft === null ? " (until healed)" : ` (${Math.ceil(msLeft / 1000)} s left)`);
+  kind === "silent" ? "" : msLeft === null ? " (until healed)" : ` (${Math.ceil(msLeft / 1000)} s left)`;
 export const faultText = (fault) => fault.text + timeLeft(fault);
 
 export function routerText({ id, responds, reason }) {
@@ -37,13 +41,19 @@ const isRunning = (process) => process.responds ?? (process.state === "up" && !p
 export function linksOf({ nodes, routers, active_faults: faults }) {
   const injected = new Set(faults.flatMap(({ kind, links }) => links.map((link) => `${LINK_STATES[kind]} ${link}`)));
   const linkOf = (one, other) => {
-    const directions = [[one, other], [other, one]];
+    const directions = [
+      [one, other],
+      [other, one],
+    ];
     for (const state of ["cut", "slow"]) {
-      const receivers = directions.filter(([from, to]) => injected.has(`${state} ${from.id},${to.id}`)).map(([, to]) => to);
+      const receivers = directions
+        .filter(([from, to]) => injected.has(`${state} ${from.id},${to.id}`))
+        .map(([, to]) => to);
       if (receivers.length) return { one, other, state, receivers, isInjected: true };
     }
     const reports = directions.filter(([from]) => from.peers).map(([from, to]) => reportedState(from, to.id));
-    const state = isRunning(one) && isRunning(other) ? ["cut", "slow"].find((bad) => reports.includes(bad)) ?? "up" : "unknown";
+    const state =
+      isRunning(one) && isRunning(other) ? (["cut", "slow"].find((bad) => reports.includes(bad)) ?? "up") : "unknown";
     return { one, other, state, receivers: [one, other], isInjected: false };
   };
   return nodes.flatMap((node, index) => [...nodes.slice(index + 1), ...routers].map((other) => linkOf(node, other)));
@@ -63,16 +73,28 @@ export function linkText({ one, other, state, receivers, isInjected }) {
 
 // Returns "cut" or "slow" if every link between the AZ and the outside is so in both directions, or else "up".
 export function zoneState(az, links) {
-  const crossing = links.filter(({ one, other, state }) => (one.az === az) !== (other.az === az) && state !== "unknown");
+  const crossing = links.filter(
+    ({ one, other, state }) => (one.az === az) !== (other.az === az) && state !== "unknown",
+  );
   const hasPeer = crossing.some(({ other }) => other.peers);
-  return ["cut", "slow"].find((bad) => hasPeer && crossing.every(({ state, receivers }) => state === bad && receivers.length === 2)) ?? "up";
+  return (
+    ["cut", "slow"].find(
+      (bad) => hasPeer && crossing.every(({ state, receivers }) => state === bad && receivers.length === 2),
+    ) ?? "up"
+  );
 }
 
 function leaderlessText(partitions) {
   const ids = partitions.filter(({ leader }) => !leader).map(({ id }) => id);
   const numbers = ids.filter(Boolean);
-  const named = numbers.length > NAMES_MAX ? plural(numbers.length, "partition") : `partition${numbers.length > 1 ? "s" : ""} ${numbers.join(", ")}`;
-  return ids.length > 0 && `no leader for ${listed([ids.includes(0) && "the catalog", numbers.length && named].filter(Boolean))}`;
+  const named =
+    numbers.length > NAMES_MAX
+      ? plural(numbers.length, "partition")
+      : `partition${numbers.length > 1 ? "s" : ""} ${numbers.join(", ")}`;
+  return (
+    ids.length > 0 &&
+    `no leader for ${listed([ids.includes(0) && "the catalog", numbers.length && named].filter(Boolean))}`
+  );
 }
 
 // Describes the cut links that no injected fault explains. Those around a whole AZ share one sentence.
@@ -90,7 +112,9 @@ export function headline(snapshot) {
     leaderlessText(partitions),
     ...faults.map(faultText),
     ...reportedCuts(snapshot),
-    ...routers.filter((router) => router.reason && !faults.some((fault) => stopsProcess(fault, router.id))).map(routerText),
+    ...routers
+      .filter((router) => router.reason && !faults.some((fault) => stopsProcess(fault, router.id)))
+      .map(routerText),
   ].filter(Boolean);
   const more = sentences.length - SENTENCES_MAX;
   return more > 1 ? [...sentences.slice(0, SENTENCES_MAX), `and ${more} more`] : sentences;
@@ -98,6 +122,8 @@ export function headline(snapshot) {
 
 // Describes the failures in a response of POST /api/faults, which maps each name to its error or to "".
 export function failuresText(opening, errors) {
-  const failed = Object.entries(errors).filter(([, why]) => why).map(([name, why]) => `${name}: ${why}`);
+  const failed = Object.entries(errors)
+    .filter(([, why]) => why)
+    .map(([name, why]) => `${name}: ${why}`);
   return failed.length ? `${opening} ${failed.join("; ")}` : "";
 }
