@@ -62,6 +62,8 @@ class Use(Enum):
     READ_ATTRIBUTES = "read attributes"
     # Exploration has removed the items of this page.
     GOT_EMPTY_PAGE = "got empty page"
+    # The call ended before the response arrived.
+    NOT_AWAITED = "not awaited"
 
 
 # The uses of the response to the request that is being sent, if it will be watched
@@ -69,8 +71,9 @@ USES: Final[ContextVar[set[Use] | None]] = ContextVar("trizone_uses", default=No
 
 
 class Call(NamedTuple):
-    """A call from test code into the application."""
+    """A call from test code into the application, or an HTTP request to it."""
 
+    # For an HTTP request, its method. The path may differ in the next run.
     function: str
     # The 1-based position among the test's calls that have this function name and send a request.
     number: int
@@ -96,6 +99,13 @@ class Origin:
     uses: set[Use] | None = None
     # The request's JSON, unless it is unknown or too large
     body: str = ""
+    # `METHOD /path`, if the call is an HTTP request
+    http_request: str = ""
+
+    @property
+    def call_name(self) -> str:
+        """What a report calls the call."""
+        return self.http_request or (f"{self.call.function}()" if self.call else "")
 
     @property
     def caller(self) -> str:

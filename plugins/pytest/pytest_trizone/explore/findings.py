@@ -38,6 +38,7 @@ class Problem(Enum):
     FAILED = "failed"
     FAILED_OWN_CONDITION = "failed-own-condition"
     BOTH_ACCEPTED = "both-accepted"
+    NOT_AWAITED = "not-awaited"
     STORM = "request-storm"
     SCAN_FOR_ONE_ITEM = "scan-for-one-item"
     LOST_UPDATE = "lost-update"
@@ -130,6 +131,10 @@ _PROBLEMS: Final = {
         "returned an expired item; DynamoDB can take days to delete it",
         "compare the time to live attribute with the current time, in a filter or after the read",
     ),
+    Problem.NOT_AWAITED: (
+        "is not awaited, so the call ends without knowing whether it has succeeded",
+        "await the write before returning; AWS Lambda freezes a function as soon as it has returned",
+    ),
     Problem.STORM: (
         "is sent over and over by one call",
         "send the keys in batches, read the items with one Query, or store what is needed in one item",
@@ -186,6 +191,7 @@ class Finding:
     evidence: Evidence = Evidence()
     # As in Origin
     path: tuple[str, ...] = ()
+    http_request: str = ""
     # Whether several functions send requests through the request's line. Each then has its own findings.
     is_shared: bool = False
     # For a bug that needs two requests: the other one, and `path::function` of the function responsible for both
@@ -201,8 +207,9 @@ class Finding:
         return list(Problem).index(Problem.EXTRA_ITEM if is_stored else self.problem)
 
     @property
-    def is_about_cost(self) -> bool:
-        return self.problem in (Problem.STORM, Problem.SCAN_FOR_ONE_ITEM, Problem.WASTEFUL_FILTER)
+    def stands_alone(self) -> bool:
+        """Whether it is advice that no fix of another result on its line would settle, such as that on cost."""
+        return self.problem in (Problem.NOT_AWAITED, Problem.STORM, Problem.SCAN_FOR_ONE_ITEM, Problem.WASTEFUL_FILTER)
 
     def is_same_bug(self, other: Finding) -> bool:
         """Whether one change is likely to fix both.

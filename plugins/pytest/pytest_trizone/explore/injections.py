@@ -45,6 +45,12 @@ class Rival:
     # The JSON parameters of the write, without the table and the key. Of an item, they have only what
     # the call has changed.
     parameters: str
+    # As in Origin
+    http_request: str = ""
+
+    @property
+    def name(self) -> str:
+        return self.http_request or f"{self.function}()"
 
     @property
     def operation(self) -> str:

@@ -163,8 +163,11 @@ def calls_in(run: Run) -> Iterator[tuple[Call, list[Request], str]]:
 
 
 def _writer_of(run: Run, call: Call, requests: list[Request]) -> str:
-    """Return `path::function` of the function that the test has called."""
-    return f"{path_of(run.origin(requests[0]).lines[-1])}::{call.function}"
+    """Return `path::function` of the function that the test has called, or what identifies an HTTP route."""
+    if (origin := run.origin(requests[0])).http_request:
+        # The path may hold an id, and the outermost function may be middleware that all routes share.
+        return " ".join([call.function, *map(place_of, origin.path)])
+    return f"{path_of(origin.lines[-1])}::{call.function}"
 
 
 def _repeat_of(run: Run, call: Call, requests: list[Request]) -> Trial:

@@ -100,8 +100,8 @@ def judge_rival(trace: Trace, serial: Sequence[Trace], item: ItemId, rival: Riva
     row = Request(text=f"{rival.operation} of the same item -> ok")
     shown = replace(trace, steps=[*trace.steps[: rival.position], (1, row), *trace.steps[rival.position :]])
     items = trace.state.describe(facts[0]), serial[0].state.describe(facts[0])
-    evidence = Evidence(shown.side_by_side(["the call", f"{rival.function}()"]), *items)
-    write, symptom = requests[rival.position], f"ran at the same time as {rival.function}()"
+    evidence = Evidence(shown.side_by_side(["the call", rival.name]), *items)
+    write, symptom = requests[rival.position], f"ran at the same time as {rival.name}"
     # Most applications accept that an edit at the moment of a delete brings the item back.
     verdict = Verdict.ADVICE if rival.operation == "DeleteItem" else Verdict.FINDING
     related = _read_before(trace, write)

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Any, Final
 
+from ..callers import Call
 from ..errors import TrizoneError
 from ..races.experiment import Experiment
 from ..races.states import ItemId, key_text
@@ -47,7 +48,6 @@ class Repetition:
 
     async def results(self) -> tuple[list[Finding], str]:
         """Do the experiments, and restore the items. Returns the results, and why there are none if that failed."""
-        calls = f"calls of {self._injection.operation}()"
         try:
             try:
                 rival = self._injection.rival
@@ -55,10 +55,14 @@ class Repetition:
             finally:
                 self._experiment.reset()
         except TrizoneError as error:
-            return [], f"{calls}, because {error}"
+            return [], f"calls of {self._name}, because {error}"
         if results is None:
-            return [], f"{calls}, which behaves differently when it is repeated"
-        return [replace(result, symptom=f"{self._injection.operation}() {result.symptom}") for result in results], ""
+            return [], f"calls of {self._name}, which behaves differently when it is repeated"
+        return [replace(result, symptom=f"{self._name} {result.symptom}") for result in results], ""
+
+    @property
+    def _name(self) -> str:
+        return self._run.name_of(Call(self._injection.operation, self._injection.position))
 
     async def _repeat(self) -> list[Finding] | None:
         """Do each experiment. A finding must occur again with new references, which may have agreed by chance."""

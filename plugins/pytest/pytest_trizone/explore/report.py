@@ -121,13 +121,13 @@ class Report:
     def of(self, verdict: Verdict) -> list[Finding]:
         """Return the results with a verdict, worst first, and each bug once.
 
-        A line gets advice only if nothing worse is known of it, or if the advice is about its cost.
+        A line gets advice only if nothing worse is known of it, or if the advice `stands_alone`.
         """
         results = sorted(self._all_of(verdict), key=_order)
         if verdict is Verdict.ADVICE:
             known = (*results[::-1], *self._all_of(Verdict.FINDING, Verdict.ACCEPTED))
-            worst = {(result.identity[1:3], result.is_about_cost): result for result in known}
-            return [result for result in results if worst[result.identity[1:3], result.is_about_cost] is result]
+            worst = {(result.identity[1:3], result.stands_alone): result for result in known}
+            return [result for result in results if worst[result.identity[1:3], result.stands_alone] is result]
         bugs: list[list[Finding]] = []
         for result in results:
             same = (bug for bug in bugs if verdict is Verdict.FINDING and any(map(result.is_same_bug, bug)))
@@ -178,6 +178,7 @@ class Report:
         about = {
             "request": "" if result.line else result.request.text,
             "caller": self._local(result.caller),
+            "call": result.http_request,
             "test": ": ".join(filter(None, (self._local(result.test), result.symptom or unnoticed))),
         }
         closing = {"fix": result.fix, "replay": result.replay, "accept": result.name}
@@ -185,6 +186,7 @@ class Report:
         for other in result.also:
             what = "the same" if other.headline == result.headline else self._headline(other)
             what += f", called from {self._local(other.caller)}" * (other.caller not in ("", result.caller))
+            what += f", in {other.http_request}" * (other.http_request not in ("", result.http_request))
             lines += labelled({"also": what, "replay": other.replay, "accept": other.name})
         return lines
 
@@ -275,6 +277,7 @@ def _as_json(result: Finding) -> dict[str, Any]:
         "operation": request.operation,
         "tables": list(request.tables),
         "callers": list(result.path[1:]),
+        "http_request": result.http_request or None,
         **words,
         **asdict(result.evidence),
         "also": [_as_json(other) for other in result.also],

@@ -41,7 +41,8 @@ class Change(NamedTuple):
 
     def as_rival_of(self, other: Change) -> Rival:
         number, parameters = self.call.number if self.test == other.test else 0, json.dumps(self.parameters)
-        return Rival(self.call.function, number, self.write.region, other.position, other.entry, parameters)
+        place = self.write.region, other.position, other.entry
+        return Rival(self.call.function, number, *place, parameters, self.origin.http_request)
 
 
 class Rivals:

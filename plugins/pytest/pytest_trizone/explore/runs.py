@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 
-from ..callers import Origin, Use, place_of
+from ..callers import Call, Origin, Use, place_of
 from ..request_log import Json, Request
 from .findings import Finding
 
@@ -60,6 +60,10 @@ class Run:
     def origin(self, request: Request) -> Origin:
         return self.origins.get(request.invocation_id) or Origin.of_caller(request.caller)
 
+    def name_of(self, call: Call) -> str:
+        names = (origin.call_name for origin in [*self.origins.values()] if origin.call == call)
+        return next(names, f"{call.function}()")
+
     def is_application(self, request: Request) -> bool:
         source = self.origin(request).source
         return source == "application" or (source == "helper" and self.includes_helpers)
@@ -107,7 +111,13 @@ class Run:
         """Return the successful writes among `rest_of_call`."""
         return [request for request in self.rest_of_call(at, direction) if request.is_write and request.outcome == "ok"]
 
-    def common_function(self, request: Request, other: Request) -> str:
+    def located(self, result: Finding) -> Finding:
+        """Add what the origins say about the requests of a result."""
+        origin = self.origin(result.request)
+        site = self._common_function(result.request, result.related) if result.related else ""
+        return replace(result, path=origin.path, http_request=origin.http_request, site=site)
+
+    def _common_function(self, request: Request, other: Request) -> str:
         """Return `path::function` of the innermost function that is responsible for both requests."""
         places = {place_of(line) for line in self.origin(other).path}
         return next((place for line in self.origin(request).path if (place := place_of(line)) in places), "")

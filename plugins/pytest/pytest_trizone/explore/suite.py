@@ -41,11 +41,6 @@ def _is_same_line(one: Request, other: Request) -> bool:
     return one.caller == other.caller or one.operation == DELIVERY
 
 
-def _located(result: Finding, run: Run) -> Finding:
-    site = run.common_function(result.request, result.related) if result.related else ""
-    return replace(result, path=run.origin(result.request).path, site=site)
-
-
 class Suite:
     """Call `record` for each test that has run without faults, and then `explore`."""
 
@@ -198,7 +193,7 @@ class Suite:
                 result = replace(result, verdict=Verdict.ADVICE)
             results = [result] if result else []
         run = replace(run, origins={**trial.origins, **run.origins})
-        return [self._survey.marked_if_shared(_located(result, run)) for result in results]
+        return [self._survey.marked_if_shared(run.located(result)) for result in results]
 
     def _is_mistaken(self, trial: Trial, run: Run) -> bool:
         """Whether the conflict in `run` ends as a failed condition does, and not as any other error does."""

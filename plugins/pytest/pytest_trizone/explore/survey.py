@@ -55,7 +55,7 @@ class Survey:
             one.caller for one in run.requests if one.items_returned > 1 and "filter" in one.expressions
         )
         for result in results_without_faults(run):
-            result = replace(result, test=test, path=run.origin(result.request).path)
+            result = run.located(replace(result, test=test))
             if run.failure or run.obstacle:
                 result = replace(result, verdict=Verdict.ADVICE)
             token = Injection(result.kind, result.request.operation, 1)

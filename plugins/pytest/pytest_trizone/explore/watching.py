@@ -23,16 +23,8 @@ from ..races.outcomes import Outcome
 from ..races.stepping import CURRENT
 from ..races.tables import IS_INTERNAL
 from .injections import AS_FAILED_CONDITION, EMPTY_PAGE, Injection
+from .results import RESTS, examine_result
 
-# A result is searched for a page token or an unprocessed entry to this depth.
-RESULT_DEPTH_MAX: Final = 10
-_RESTS: Final = {
-    "Query": "LastEvaluatedKey",
-    "Scan": "LastEvaluatedKey",
-    "ExecuteStatement": "NextToken",
-    "BatchGetItem": "UnprocessedKeys",
-    "BatchWriteItem": "UnprocessedItems",
-}
 _MEMBERS: Final = {"Items": Use.TOOK_ITEMS, "Count": Use.COUNTED_ITEMS, "Attributes": Use.READ_ATTRIBUTES}
 _COPYING: Final = ("__iter__", "keys", "items", "values", "copy", "__or__", "__eq__")
 _READING_ALL: Final = ("__eq__", "__contains__", "__reversed__", "__add__", "sort", "copy")
@@ -164,9 +156,9 @@ class Watcher:
             USES.reset(token)
 
     def _watch(self, response: Any, operation: str, limit: int | None, uses: set[Use]) -> Any:
-        if type(response) is not dict or (operation not in _RESTS and operation != "UpdateItem"):
+        if type(response) is not dict or (operation not in RESTS and operation != "UpdateItem"):
             return response
-        rest, probe = _RESTS.get(operation, ""), self._injection
+        rest, probe = RESTS.get(operation, ""), self._injection
         if probe and (probe.kind, probe.operation) == (EMPTY_PAGE, operation):
             self._pages += 1
             if self._pages == probe.position:
@@ -195,7 +187,7 @@ class Watcher:
                 uses.add(Use.PASSED_ON)
 
         if call is not None and response.get(rest) and probe and probe.kind in ("short-page", "unprocessed"):
-            self._await_result(call, partial(_examine, dict(response), operation, uses))
+            self._await_result(call, partial(examine_result, dict(response), operation, uses))
             if rest == "LastEvaluatedKey":
                 response[rest] = _watched(response[rest], on_token)
         if "Items" in response:
@@ -217,34 +209,8 @@ class Watcher:
             sys.setprofile(on_event)
 
 
-def _examine(response: dict[str, Any], operation: str, uses: set[Use], value: object) -> None:
-    """Note what the result of a call shows about a response that had a page token or unprocessed entries."""
-    rest, is_write = _RESTS[operation], operation == "BatchWriteItem"
-    # Such a result has no room for the rest, in whatever encoding.
-    is_bare = (value is None or value is True) if is_write else "Count" in response and type(value) in (list, set, int)
-    # A call that takes the items from the original makes its copy only for a log.
-    if is_bare or (Use.TOOK_ITEMS in uses and uses.isdisjoint((Use.CHECKED_REST, Use.FIRST_ITEM))):
-        uses.discard(Use.PASSED_ON)
-    # This reads any part of the response that the call has returned, which then counts as a use.
-    result = Outcome.of(value, RESULT_DEPTH_MAX)
-    if any(rest in path for path in result.parts):
-        uses.add(Use.PASSED_ON)
-    if Use.COUNTED_ITEMS in uses and str(response.get("Count")) in _values(result, "int"):
-        uses.add(Use.ALL_ITEMS)
-    has_rest = _values(Outcome.of(response[rest], RESULT_DEPTH_MAX), "str", "Decimal") & _values(
-        result, "str", "Decimal"
-    )
-    # Any other result of a write may well say that something is missing.
-    if is_bare or not (result.is_error or has_rest or (is_write and result.status != "200")):
-        uses.add(Use.DROPPED_REST)
-
-
 def instruction_of(frame: FrameType, offset: int) -> str:
     return dis.opname[frame.f_code.co_code[offset]]
-
-
-def _values(outcome: Outcome, *types: str) -> set[str]:
-    return {text for path, text in outcome.parts.items() if outcome.parts.get((*path, "")) in types}
 
 
 def _note_outgoing(arguments: object) -> None:
