@@ -34,7 +34,7 @@ def judge_race(trace: Trace, references: References) -> Finding | None:
     once, twice = references.once[0], references.twice[0]
     for call in (0, 1):
         # A call that was refused, or saw a condition fail, knows about the race.
-        is_refused = trace.outcomes[call].has_raised and not once.outcomes[0].has_raised
+        is_refused = trace.outcomes[call].is_error and not once.outcomes[0].is_error
         if is_refused or len(trace.failed_writes(call)) > max(len(twice.failed_writes(0)), len(twice.failed_writes(1))):
             return None
     finding = _worst([*_wrong_amounts(trace, references), _judge_claim(trace, references)], references)

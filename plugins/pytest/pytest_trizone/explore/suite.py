@@ -120,7 +120,7 @@ class Suite:
         if 2 * survey.traced_requests < survey.requests:
             return (
                 "most requests have no known calling line. Send them from the test's own process, with boto3, "
-                "aiobotocore, PynamoDB 6 or the AWS SDK v3 for JavaScript."
+                "aiobotocore, PynamoDB, or the AWS SDK v2 or v3 for JavaScript."
             )
         if has_trials and not self._evaluated and not self._report.of(Verdict.FINDING):
             if is_cut_short:
