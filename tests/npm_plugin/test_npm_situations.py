@@ -82,7 +82,7 @@ def test_failed_test_prints_its_last_requests(project: Project, secure: dict[str
     assert [line.split()[0] for line in lines] == ["Scan"] * 8 + ["DeleteItem", "stored:"] * 2
     assert lines[9] == "stored: no item"
     assert lines[10].startswith("DeleteItem orders")
-    assert "more/requests.test.cjs:28 in" in lines[10]
+    assert "more/requests.test.cjs:30 in" in lines[10]
     assert re.fullmatch(r'stored: .*"note":\{"S":"\\u\{9b}a{900,1000}\.\.\.', lines[11])
 
 

@@ -13,8 +13,8 @@ const server = createServer(async (request, response) => {
   response.end(JSON.stringify(ExclusiveStartKey ? {} : { LastEvaluatedKey: { id: { S: "a" } } }));
 });
 await once(server.listen(0, "127.0.0.1"), "listening");
-const credentials = { accessKeyId: "key", secretAccessKey: "secret" };
-const client = new DynamoDB({ endpoint: `http://127.0.0.1:${server.address().port}`, region: "us-east-1", credentials });
+const settings = { region: "us-east-1", credentials: { accessKeyId: "key", secretAccessKey: "secret" } };
+const client = new DynamoDB({ endpoint: `http://127.0.0.1:${server.address().port}`, ...settings });
 
 const notAwaited = () => DynamoDBDocumentClient.from(client).send(new GetCommand({ TableName: "19", Key: {} }));
 

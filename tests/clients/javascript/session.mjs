@@ -24,9 +24,9 @@ import {
   DeleteCommand,
   DynamoDBDocumentClient,
   GetCommand,
+  PutCommand,
   paginateQuery,
   paginateScan,
-  PutCommand,
   QueryCommand,
   TransactGetCommand,
   TransactWriteCommand,
@@ -82,7 +82,10 @@ async function writeAndRead() {
   const first = { artist: "ann", song: "one", year: 2001, genre: "pop", plays: 5, tags: new Set(["a", "b"]) };
   await documents.send(new PutCommand({ TableName, Item: first }));
   await documents.send(
-    new PutCommand({ TableName, Item: { artist: "ann", song: "two", year: 1999, genre: "pop", plays: 50, cover: new Uint8Array([0, 255]) } }),
+    new PutCommand({
+      TableName,
+      Item: { artist: "ann", song: "two", year: 1999, genre: "pop", plays: 50, cover: new Uint8Array([0, 255]) },
+    }),
   );
   const Key = { artist: "ann", song: "one" };
   const changed = await documents.send(
@@ -120,7 +123,10 @@ async function writeAndRead() {
       ConsistentRead: true,
     }),
   );
-  assert.deepEqual(byYear.Items.map((entry) => entry.song), ["two", "one"]);
+  assert.deepEqual(
+    byYear.Items.map((entry) => entry.song),
+    ["two", "one"],
+  );
   await waitForGenreIndex();
 }
 
@@ -143,7 +149,11 @@ async function waitForGenreIndex() {
 
 async function batchesAndPages() {
   const numbers = [...Array(25).keys()];
-  const items = numbers.map((number) => ({ artist: "many", song: `song ${String(number).padStart(2, "0")}`, year: number }));
+  const items = numbers.map((number) => ({
+    artist: "many",
+    song: `song ${String(number).padStart(2, "0")}`,
+    year: number,
+  }));
   const written = await documents.send(
     new BatchWriteCommand({ RequestItems: { [TableName]: items.map((Item) => ({ PutRequest: { Item } })) } }),
   );
@@ -156,7 +166,12 @@ async function batchesAndPages() {
   const seen = [];
   const pages = paginateQuery(
     { client: documents, pageSize: 4 },
-    { TableName, KeyConditionExpression: "artist = :a", ExpressionAttributeValues: { ":a": "many" }, ConsistentRead: true },
+    {
+      TableName,
+      KeyConditionExpression: "artist = :a",
+      ExpressionAttributeValues: { ":a": "many" },
+      ConsistentRead: true,
+    },
   );
   for await (const page of pages) seen.push(...page.Items);
   assert.deepEqual(seen, items);
@@ -202,13 +217,21 @@ async function transactions() {
   const read = await documents.send(
     new TransactGetCommand({ TransactItems: ["one", "two", "three"].map((song) => ({ Get: target(song) })) }),
   );
-  assert.deepEqual(read.Responses.map((entry) => entry.Item?.plays), [3, 7, undefined]);
+  assert.deepEqual(
+    read.Responses.map((entry) => entry.Item?.plays),
+    [3, 7, undefined],
+  );
   const texts = ["one", "two"].map((song) => `DELETE FROM "${TableName}" WHERE artist = 'tina' AND song = '${song}'`);
   await client.send(new ExecuteTransactionCommand({ TransactStatements: texts.map((Statement) => ({ Statement })) }));
 }
 
 async function searchVectors() {
-  const songs = [["vic", "other genre", "pop", 9], ["val", "other artist", "jazz", 9], ["vic", "far", "jazz", -0.5], ["vic", "near", "jazz", 0.25]];
+  const songs = [
+    ["vic", "other genre", "pop", 9],
+    ["val", "other artist", "jazz", 9],
+    ["vic", "far", "jazz", -0.5],
+    ["vic", "near", "jazz", 0.25],
+  ];
   for (const [artist, song, genre, pitch] of songs) {
     await documents.send(new PutCommand({ TableName, Item: { artist, song, genre, sound: [pitch, 1e-7] } }));
   }
@@ -223,7 +246,13 @@ async function searchVectors() {
   const deadline = Date.now() + INDEX_TIMEOUT_MS;
   let found = [];
   while (found.length < 2 && Date.now() < deadline) found = (await client.send(search)).SearchResults;
-  assert.deepEqual(found.map(({ Item, Score }) => [Item.song.S, Score]), [["near", 0.5], ["far", -1]]);
+  assert.deepEqual(
+    found.map(({ Item, Score }) => [Item.song.S, Score]),
+    [
+      ["near", 0.5],
+      ["far", -1],
+    ],
+  );
 }
 
 async function refusals() {

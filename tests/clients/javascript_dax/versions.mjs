@@ -18,7 +18,11 @@ const dax = new clientDax.Dax({ endpoint, region: "us-east-1", credentials });
 const acknowledged = Object.fromEntries(keys.map((key) => [key, 0]));
 const counts = { reads: 0, failures: 0, wrong: [] };
 
-const itemOf = (key, version) => ({ pk: { S: key }, v: { N: `${version}` }, [`shape${version % SHAPES}`]: { S: `${key} ${version}` } });
+const itemOf = (key, version) => ({
+  pk: { S: key },
+  v: { N: `${version}` },
+  [`shape${version % SHAPES}`]: { S: `${key} ${version}` },
+});
 
 async function persist(request) {
   for (;;) {
@@ -32,7 +36,9 @@ async function persist(request) {
 async function run(own) {
   for (let version = 1; ; version++) {
     const Item = itemOf(own, version);
-    await persist(() => dax.putItem({ TableName, Item, ConditionExpression: "v <= :v", ExpressionAttributeValues: { ":v": Item.v } }));
+    await persist(() =>
+      dax.putItem({ TableName, Item, ConditionExpression: "v <= :v", ExpressionAttributeValues: { ":v": Item.v } }),
+    );
     acknowledged[own] = version;
     for (const key of keys) {
       const oldest = acknowledged[key];

@@ -59,7 +59,10 @@ async function seeDamage() {
   await page.route("**/api/backups", async (route) => {
     const json = await (await route.fetch()).json();
     const atMs = wantedS * 1000;
-    Object.assign(json.recoveries[0], { earliest_ms: atMs - 840 * hourMs, missing: [[atMs - 3.5 * hourMs, atMs - hourMs]] });
+    Object.assign(json.recoveries[0], {
+      earliest_ms: atMs - 840 * hourMs,
+      missing: [[atMs - 3.5 * hourMs, atMs - hourMs]],
+    });
     json.backups[0].damage = "<b>an object</b> is missing";
     await route.fulfill({ json });
   });

@@ -1,12 +1,13 @@
 // The steps of session.mjs in the Capacity view, with the table Votes from its first request to its deletion.
 
 import assert from "node:assert/strict";
-import { askTest, audit, page, log, shot, url } from "./harness.mjs";
+import { askTest, audit, log, page, shot, url } from "./harness.mjs";
 
 const HOT_KEY = "<img src=x>Finale";
 const diagnosis = page.getByRole("region", { name: "Diagnosis" });
 const see = (text) => page.getByText(text).filter({ visible: true }).first().waitFor();
-const firstKey = (list) => page.getByRole("region", { name: list }).locator("tbody tr").first().getByText(HOT_KEY).waitFor();
+const firstKey = (list) =>
+  page.getByRole("region", { name: list }).locator("tbody tr").first().getByText(HOT_KEY).waitFor();
 
 async function findTheHotKey() {
   await page.getByRole("link", { name: "Capacity" }).click();
@@ -16,7 +17,12 @@ async function findTheHotKey() {
   await diagnosis.getByLabel("Time window").selectOption("5 minutes");
   await page.locator('.diagnosis[data-state="would_throttle"]').waitFor();
   await firstKey("Hottest keys by writes");
-  assert.ok(await page.getByRole("img", { name: /^Writes from/ }).locator(".would-throttle").getAttribute("d"));
+  assert.ok(
+    await page
+      .getByRole("img", { name: /^Writes from/ })
+      .locator(".would-throttle")
+      .getAttribute("d"),
+  );
   assert.equal(await page.locator("#view-capacity img").count(), 0);
   await diagnosis.getByLabel("Global index").selectOption("by-voter");
   await see("Consumption of the index by-voter");
@@ -36,7 +42,10 @@ async function beThrottled() {
   await page.emulateMedia({ colorScheme: "dark" });
   await shot("console_capacity_narrow", { fullPage: true });
   await audit("capacity, narrow and dark");
-  assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), "capacity is wider than the window");
+  assert.ok(
+    await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth),
+    "capacity is wider than the window",
+  );
   await page.setViewportSize({ width: 1280, height: 840 });
   await page.emulateMedia({ colorScheme: "light" });
   await page.goto(`${url}#data/Votes`);

@@ -8,12 +8,22 @@ import { chromium } from "playwright-core";
 const [executablePath, url, directory] = process.argv.slice(2);
 // The default timeout. Scripts wait for effects, never for a fixed time.
 const TIMEOUT_MS = 15_000;
-const QUIET = ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync"];
+const QUIET = [
+  "--disable-gpu",
+  "--disable-quic",
+  "--no-first-run",
+  "--disable-background-networking",
+  "--disable-component-update",
+  "--disable-sync",
+];
 // Despite those, Chromium looks up its vendor's hosts at every start.
 const LOCAL_ONLY = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1";
 
 const browser = await chromium.launch({ executablePath, args: [...QUIET, LOCAL_ONLY] });
-const page = await browser.newPage({ viewport: { width: 1280, height: 840 }, ignoreHTTPSErrors: url.startsWith("https:") });
+const page = await browser.newPage({
+  viewport: { width: 1280, height: 840 },
+  ignoreHTTPSErrors: url.startsWith("https:"),
+});
 page.setDefaultTimeout(TIMEOUT_MS);
 const problems = [];
 page.on("pageerror", (error) => problems.push(error.message));
@@ -21,7 +31,10 @@ page.on("pageerror", (error) => problems.push(error.message));
 const expectedStatuses = [400];
 const expectRefusals = (...statuses) => expectedStatuses.push(...statuses);
 const isExpected = (text) => expectedStatuses.some((status) => text.includes(`status of ${status}`));
-page.on("console", (message) => message.type() === "error" && !isExpected(message.text()) && problems.push(message.text()));
+page.on(
+  "console",
+  (message) => message.type() === "error" && !isExpected(message.text()) && problems.push(message.text()),
+);
 // Nothing may be fetched from elsewhere.
 page.on("request", (request) => request.url().startsWith(url) || problems.push(request.url()));
 
@@ -39,11 +52,14 @@ const shot = (name, options) => process.env.TRIZONE_PICTURES && screenshot(name,
 
 // Checks accessibility for screen readers and keyboards: names, roles, contrast and focus order.
 async function audit(where) {
-  if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(`${createRequire(import.meta.url)("axe-core").source}; null`);
+  if (!(await page.evaluate(() => "axe" in window)))
+    await page.evaluate(`${createRequire(import.meta.url)("axe-core").source}; null`);
   // Results are dimmed while they load and then fade in, so their contrast is too low until the transition has ended.
   await page.waitForFunction(() => !document.querySelector("[aria-busy]") && !document.getAnimations().length);
   // All rules run, but only violations are described in detail.
-  const found = await page.evaluate(`axe.run({ resultTypes: ["violations"] }).then(({ violations }) => violations.map((rule) => rule.id + ": " + rule.nodes.map((node) => node.html).join(" ")))`);
+  const found = await page.evaluate(
+    `axe.run({ resultTypes: ["violations"] }).then(({ violations }) => violations.map((rule) => rule.id + ": " + rule.nodes.map((node) => node.html).join(" ")))`,
+  );
   assert.deepEqual(found, [], `accessibility of ${where}`);
 }
 
@@ -56,7 +72,9 @@ async function fitsNarrowWindow(where) {
     const all = (selector) => [...document.querySelectorAll(selector)];
     const { right } = document.getElementById("map").getBoundingClientRect();
     return [
-      ...all("html, #map, .zone, #view-cluster .scroll, .tile .more, dialog").filter((box) => box.scrollWidth > box.clientWidth),
+      ...all("html, #map, .zone, #view-cluster .scroll, .tile .more, dialog").filter(
+        (box) => box.scrollWidth > box.clientWidth,
+      ),
       ...all("#map text").filter((text) => text.getBoundingClientRect().right > right),
     ].map((element) => element.textContent.slice(0, 60));
   });
@@ -78,4 +96,4 @@ async function session(...steps) {
   }
 }
 
-export { askTest, audit, expectRefusals, fitsNarrowWindow, page, log, session, shot, url };
+export { askTest, audit, expectRefusals, fitsNarrowWindow, log, page, session, shot, url };

@@ -21,8 +21,11 @@ async function checkTheLayout() {
   for (const width of [1280, 390]) {
     await page.setViewportSize({ width, height: 840 });
     await shot(`console_${nodes}_nodes_${width}`, { fullPage: true });
-    const tooWide = await page.evaluate(() => [document.documentElement, ...document.querySelectorAll(".zone, .node")]
-      .filter((box) => box.scrollWidth > box.clientWidth).map((box) => box.textContent.slice(0, 40)));
+    const tooWide = await page.evaluate(() =>
+      [document.documentElement, ...document.querySelectorAll(".zone, .node")]
+        .filter((box) => box.scrollWidth > box.clientWidth)
+        .map((box) => box.textContent.slice(0, 40)),
+    );
     assert.deepEqual(tooWide, [], `overflow at ${width} px`);
   }
   await audit(`${nodes} nodes`);

@@ -23,7 +23,12 @@ async function openByKeyboard() {
 
 async function waitForCommitsOnAllReplicas() {
   const known = numberIn(await view.locator(".commit").last().innerText());
-  await page.waitForFunction((minimum) => [...document.querySelectorAll(".commit")].filter((mark) => Number(mark.textContent.replace(/\D/g, "")) > minimum).length === 3, known + 50);
+  await page.waitForFunction(
+    (minimum) =>
+      [...document.querySelectorAll(".commit")].filter((mark) => Number(mark.textContent.replace(/\D/g, "")) > minimum)
+        .length === 3,
+    known + 50,
+  );
 }
 
 // Returns whether the old leader has conflicting entries. On a busy machine, it may step down before a write reaches it.
@@ -33,7 +38,9 @@ async function isolateOnce() {
   isolated = response.request().postDataJSON().victim;
   await page.locator("#headline", { hasText: isolated }).waitFor();
   const head = `[data-node="${isolated}"]`;
-  await view.locator(`tr:has(${head}:not([data-role="leader"], [data-role="unknown"])):has([data-role="leader"])`).waitFor();
+  await view
+    .locator(`tr:has(${head}:not([data-role="leader"], [data-role="unknown"])):has([data-role="leader"])`)
+    .waitFor();
   return (await entries(isolated, "conflicting").count()) > 0;
 }
 
@@ -43,9 +50,18 @@ async function isolateTheLeader() {
     assert.ok(attempt < ISOLATIONS_MAX, "an isolated leader never had conflicting entries");
     await press("Heal all");
   }
-  index = numberIn(await view.locator(`tr:has([data-node="${isolated}"] .conflicting) th`).first().evaluate((cell) => cell.firstChild.data));
+  index = numberIn(
+    await view
+      .locator(`tr:has([data-node="${isolated}"] .conflicting) th`)
+      .first()
+      .evaluate((cell) => cell.firstChild.data),
+  );
   term = numberIn(await entries(isolated, "conflicting").first().innerText());
-  const election = view.locator(".won", { hasText: new RegExp(`Cause: n\\d (heard nothing from|lost its connection to) the leader, ${isolated}`) }).first();
+  const election = view
+    .locator(".won", {
+      hasText: new RegExp(`Cause: n\\d (heard nothing from|lost its connection to) the leader, ${isolated}`),
+    })
+    .first();
   await election.filter({ hasText: /asked for pre-votes.*voted for.*became the leader of term/ }).waitFor();
   await sentences(`${isolated} stepped down, because`).first().waitFor();
   await page.setViewportSize({ width: 1360, height: 800 });
@@ -69,7 +85,10 @@ async function heal() {
 
 async function killTheOldLeader() {
   await page.getByRole("link", { name: "All partitions" }).click();
-  await page.getByRole("group", { name: `Faults for ${isolated}` }).getByRole("button", { name: "Kill" }).click();
+  await page
+    .getByRole("group", { name: `Faults for ${isolated}` })
+    .getByRole("button", { name: "Kill" })
+    .click();
   await page.locator('#map [data-partition="2"]').click();
   await view.locator(`th[data-node="${isolated}"]`, { hasText: "no connection" }).waitFor();
   await page.reload();

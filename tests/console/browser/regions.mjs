@@ -10,7 +10,10 @@ page.setDefaultTimeout(90_000);
 async function openRegions() {
   await page.goto(url);
   await page.getByRole("link", { name: "Regions" }).click();
-  await page.getByRole("row", { name: /^Music eventual [^(]* replicating$/ }).nth(5).waitFor();
+  await page
+    .getByRole("row", { name: /^Music eventual [^(]* replicating$/ })
+    .nth(5)
+    .waitFor();
 }
 
 async function delay() {
@@ -26,7 +29,11 @@ async function delay() {
 
 async function pause() {
   await press("Pause us-east-1 and us-west-1");
-  await page.locator(".flow").getByText(/^paused, [\d.]+ s$/).first().waitFor();
+  await page
+    .locator(".flow")
+    .getByText(/^paused, [\d.]+ s$/)
+    .first()
+    .waitFor();
   await shot("console_regions");
   await audit("regions");
   await page.setViewportSize({ width: 390, height: 840 });

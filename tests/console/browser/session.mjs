@@ -4,7 +4,7 @@
 
 import assert from "node:assert/strict";
 import { diagnoseATable } from "./capacity.mjs";
-import { askTest, audit, expectRefusals, fitsNarrowWindow, page, log, session, shot, url } from "./harness.mjs";
+import { askTest, audit, expectRefusals, fitsNarrowWindow, log, page, session, shot, url } from "./harness.mjs";
 import { watchRequests } from "./requests.mjs";
 import { workWithATable } from "./tables.mjs";
 
@@ -28,7 +28,9 @@ async function waitFor(what, check) {
 
 async function seeAHealthyCluster() {
   await page.goto(url);
-  await summary.getByText("3 of 3 nodes up, 2 of 2 routers serving, 6 of 6 partitions have a leader, catalog led by n").waitFor();
+  await summary
+    .getByText("3 of 3 nodes up, 2 of 2 routers serving, 6 of 6 partitions have a leader, catalog led by n")
+    .waitFor();
   await tile("Staleness").getByText("all followers up to date").waitFor();
   // The count includes elections from before the page was opened: each of the seven groups has elected a leader.
   assert.ok(Number(await tile("Elections").locator("strong").textContent()) >= 7);
@@ -39,8 +41,17 @@ async function seeAHealthyCluster() {
   await page.locator("#view-requests").getByText("trizone-console-load").first().waitFor();
   await page.getByRole("link", { name: "Cluster", exact: true }).click();
   // The test's own client sends fewer than 20 requests per second.
-  await tile("Requests").locator("strong").getByText(/^([3-9]\d|\d{3})[\d.]*\/s$/).waitFor();
-  assert.equal(await page.locator(".tile time").getByText(/^\d\d:\d\d:\d\d$/).count(), 12);
+  await tile("Requests")
+    .locator("strong")
+    .getByText(/^([3-9]\d|\d{3})[\d.]*\/s$/)
+    .waitFor();
+  assert.equal(
+    await page
+      .locator(".tile time")
+      .getByText(/^\d\d:\d\d:\d\d$/)
+      .count(),
+    12,
+  );
   // For the screenshot in the README, let the charts fill with most of a minute of traffic.
   if (process.env.TRIZONE_PICTURES) await page.waitForTimeout(40_000);
   await tile("Staleness").getByText("all followers up to date").waitFor();
@@ -51,12 +62,29 @@ async function killALeader() {
   const victim = await leaderOf(1).getAttribute("data-node");
   const before = await leaderOf(1).boundingBox();
   await buttonsOf(victim).getByRole("button", { name: "Kill" }).click();
-  await waitFor("seen down after", { run: (id) => [...document.querySelectorAll(".node")].some((node) => node.dataset.state === "down" && node.querySelector("h4").textContent === id), argument: victim });
-  await waitFor("another leader after", { run: (id) => ![id, ""].includes(document.querySelector('[data-partition="1"] .leader').dataset.node), argument: victim });
-  await page.waitForFunction((x) => Math.abs(document.querySelector('[data-partition="1"] .leader').getBoundingClientRect().x - x) > 50, before.x);
-  await activeFaults.getByText(new RegExp(`${victim} .*\\(until healed\\)The chaos run or test that owns this cluster`)).waitFor();
+  await waitFor("seen down after", {
+    run: (id) =>
+      [...document.querySelectorAll(".node")].some(
+        (node) => node.dataset.state === "down" && node.querySelector("h4").textContent === id,
+      ),
+    argument: victim,
+  });
+  await waitFor("another leader after", {
+    run: (id) => ![id, ""].includes(document.querySelector('[data-partition="1"] .leader').dataset.node),
+    argument: victim,
+  });
+  await page.waitForFunction(
+    (x) => Math.abs(document.querySelector('[data-partition="1"] .leader').getBoundingClientRect().x - x) > 50,
+    before.x,
+  );
+  await activeFaults
+    .getByText(new RegExp(`${victim} .*\\(until healed\\)The chaos run or test that owns this cluster`))
+    .waitFor();
   await press("Heal all");
-  await page.getByRole("alert").getByText(new RegExp(`^Could not heal .*${victim}.*The chaos run or test`)).waitFor();
+  await page
+    .getByRole("alert")
+    .getByText(new RegExp(`^Could not heal .*${victim}.*The chaos run or test`))
+    .waitFor();
   await askTest(`killed ${victim}`);
   await page.getByRole("button", { name: `Restart ${victim}` }).click();
   await summary.getByText("3 of 3 nodes up").waitFor(RESTART);
@@ -66,7 +94,9 @@ async function inject(values) {
   const form = page.getByRole("dialog");
   for (const [name, value] of Object.entries(values)) {
     const control = name === "fault" ? form.getByRole("combobox").first() : form.locator(`[name="${name}"]`);
-    await ((await control.evaluate((element) => element.tagName)) === "SELECT" ? control.selectOption(value) : control.fill(value));
+    await ((await control.evaluate((element) => element.tagName)) === "SELECT"
+      ? control.selectOption(value)
+      : control.fill(value));
   }
   assert.doesNotMatch(await form.innerText(), /[`_]/);
   await fitsNarrowWindow("the form for faults");
@@ -83,14 +113,23 @@ async function cutALinkAndSlowDisks() {
   await page.locator(".node").getByText("cannot reach n3", { exact: true }).waitFor();
   await link("the link between n1 and n3 is cut").locator("use").waitFor();
   const secondsLeft = Number(/n1.*n3.* \((\d+) s left\)$/.exec(await activeFaults.textContent())[1]);
-  await page.waitForFunction((before) => /(\d+) s left/.exec(document.getElementById("faults").textContent)[1] < before, secondsLeft);
+  await page.waitForFunction(
+    (before) => /(\d+) s left/.exec(document.getElementById("faults").textContent)[1] < before,
+    secondsLeft,
+  );
   await press("More faults…");
   await inject({ fault: "delay", victim: "r2", to: "n2", direction: "out", ms: "5" });
   await link("the link from r2 to n2 is slow").locator(".arrow").waitFor();
   for (const node of ["n2", "n3"]) await buttonsOf(node).getByRole("button", { name: "Slow disk" }).click();
   await activeFaults.getByText(/n3.*100 ms/).waitFor();
-  await page.locator(".node", { has: buttonsOf("n3") }).locator(".marks").getByText("slow disk").waitFor();
-  await tile("Median latency").getByText(/percentile: (\d{3} ms|[\d.]+ s)/).waitFor();
+  await page
+    .locator(".node", { has: buttonsOf("n3") })
+    .locator(".marks")
+    .getByText("slow disk")
+    .waitFor();
+  await tile("Median latency")
+    .getByText(/percentile: (\d{3} ms|[\d.]+ s)/)
+    .waitFor();
   await press("More faults…");
   await inject({ fault: "request", kind: "throttle", table: "trizone-console-load", probability: "0.5" });
   await activeFaults.getByText(/throttl/).waitFor();
@@ -103,7 +142,9 @@ async function cutALinkAndSlowDisks() {
 async function loseTheMajority() {
   await buttonsOf("n1").getByRole("button", { name: "Kill" }).click();
   await buttonsOf("n2").getByRole("button", { name: "Pause" }).click();
-  await summary.getByText("1 of 3 nodes up, 0 of 2 routers serving, 0 of 6 partitions have a leader, catalog without a leader").waitFor();
+  await summary
+    .getByText("1 of 3 nodes up, 0 of 2 routers serving, 0 of 6 partitions have a leader, catalog without a leader")
+    .waitFor();
   assert.equal(await summary.getAttribute("data-state"), "bad");
   await headline.getByText(/^no leader for the catalog and partitions 1, 2, 3, 4, 5, 6/).waitFor();
   await page.locator("#map").getByText("r1 cannot reach a majority").first().waitFor();
@@ -124,17 +165,25 @@ async function breakByKeyboard() {
   await buttonsOf(zone).getByRole("button", { name: "Isolate" }).focus();
   await page.keyboard.press("Enter");
   await page.locator('.zone[data-state="cut"]').waitFor();
-  await page.getByText(/cannot reach n\d/).first().waitFor();
+  await page
+    .getByText(/cannot reach n\d/)
+    .first()
+    .waitFor();
   // Long enough for the followers that are cut off to be behind.
   await page.locator("#map .replica.behind").first().waitFor();
   await headline.getByText(new RegExp(`^${zone} is cut off.* s left\\)`)).waitFor();
   assert.ok((await headline.boundingBox()).y < (await summary.boundingBox()).y, "the header starts with what is wrong");
-  await tile("Median latency").getByText(/^peak: median\s.*s, p99\s/).waitFor();
+  await tile("Median latency")
+    .getByText(/^peak: median\s.*s, p99\s/)
+    .waitFor();
   await shot("console_az_cut_off");
   await fitsNarrowWindow("a broken cluster");
   await audit("a broken cluster");
   const label = buttonsOf(zone).getByRole("button", { name: "Isolate" });
-  assert.ok(await label.evaluate((button) => button === document.activeElement), "the focus stays while everything changes");
+  assert.ok(
+    await label.evaluate((button) => button === document.activeElement),
+    "the focus stays while everything changes",
+  );
   await page.getByRole("button", { name: "Heal all" }).click();
   await page.locator('.zone[data-state="cut"]').waitFor({ state: "detached" });
   await press("Stop load");
@@ -194,10 +243,26 @@ async function lookOnAPhoneInTheDark() {
   for (const view of ["Data", "Requests", "Transactions", "Streams", "Backups", "Cluster"]) {
     await page.getByRole("link", { name: view, exact: true }).click();
     await audit(`${view}, narrow and dark`);
-    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${view} is wider than the window`);
+    assert.ok(
+      await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth),
+      `${view} is wider than the window`,
+    );
   }
   await shot("console_narrow_dark");
   log("narrow and dark");
 }
 
-await session(seeAHealthyCluster, killALeader, cutALinkAndSlowDisks, loseTheMajority, breakByKeyboard, followALinkWithAToken, browseItems, ...workWithATable, ...diagnoseATable, lookAtTransactions, watchRequests, lookOnAPhoneInTheDark);
+await session(
+  seeAHealthyCluster,
+  killALeader,
+  cutALinkAndSlowDisks,
+  loseTheMajority,
+  breakByKeyboard,
+  followALinkWithAToken,
+  browseItems,
+  ...workWithATable,
+  ...diagnoseATable,
+  lookAtTransactions,
+  watchRequests,
+  lookOnAPhoneInTheDark,
+);

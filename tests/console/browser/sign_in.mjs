@@ -57,7 +57,11 @@ async function beDeniedActions() {
   await Promise.all(["DescribeTimeToLive", "DescribeContinuousBackups", "ListTagsOfResource"].map(denied));
   await page.getByText("pk (string)").waitFor();
   await shot("denied_settings");
-  for (const [name, text, action] of [["Back up", "nightly", "CreateBackup"], ["Empty", "Orders", "Scan"], ["Delete", "Orders", "DeleteTable"]]) {
+  for (const [name, text, action] of [
+    ["Back up", "nightly", "CreateBackup"],
+    ["Empty", "Orders", "Scan"],
+    ["Delete", "Orders", "DeleteTable"],
+  ]) {
     await press(name);
     await page.getByRole("dialog").getByRole("textbox").fill(text);
     await page.keyboard.press("Enter");

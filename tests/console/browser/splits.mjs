@@ -14,9 +14,13 @@ async function split() {
   const before = await share(partition);
   await tree.getByRole("button", { name: `Split partition ${partition}`, exact: true }).click();
   await page.getByRole("dialog").getByRole("button", { name: "Split partition" }).click();
-  await row(child).getByText(new RegExp(`^Split from ${partition} at .* on request$`)).waitFor();
+  await row(child)
+    .getByText(new RegExp(`^Split from ${partition} at .* on request$`))
+    .waitFor();
   assert.deepEqual([await share(partition), await share(child)], [before / 2, before / 2]);
-  await row(child).getByText(/^[\d.]+ \w*B$/).waitFor();
+  await row(child)
+    .getByText(/^[\d.]+ \w*B$/)
+    .waitFor();
   await page.getByText(`partition ${partition} was split on request, creating partition ${child}`).first().waitFor();
   await page.evaluate(() => scrollTo(0, 0));
   await shot("console_splits", { clip: await page.locator(".family-panel").boundingBox(), fullPage: true });

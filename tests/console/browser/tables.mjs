@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
-import { askTest, audit, page, log, shot, url } from "./harness.mjs";
+import { askTest, audit, log, page, shot, url } from "./harness.mjs";
 
 const press = (name) => page.getByRole("button", { name, exact: true }).click();
 const open = (name) => page.getByRole("link", { name, exact: true }).click();
@@ -16,7 +16,10 @@ async function check(name) {
   await page.setViewportSize({ width: 390, height: 800 });
   await shot(`console_${name}_narrow`);
   await audit(name);
-  const fits = () => [document.documentElement, ...document.querySelectorAll("dialog")].every((box) => box.scrollWidth <= box.clientWidth);
+  const fits = () =>
+    [document.documentElement, ...document.querySelectorAll("dialog")].every(
+      (box) => box.scrollWidth <= box.clientWidth,
+    );
   assert.ok(await page.evaluate(fits), `${name} is wider than the window`);
   await page.setViewportSize({ width: 1280, height: 840 });
 }
@@ -25,9 +28,15 @@ async function download(format) {
   await press("Download");
   await dialog.getByLabel("Format").selectOption(format);
   await shot("console_download");
-  const [file] = await Promise.all([page.waitForEvent("download"), dialog.getByRole("button", { name: "Download" }).click()]);
+  const [file] = await Promise.all([
+    page.waitForEvent("download"),
+    dialog.getByRole("button", { name: "Download" }).click(),
+  ]);
   await page.locator("dialog").waitFor({ state: "detached" });
-  return { name: file.suggestedFilename(), lines: (await readFile(await file.path(), "utf8")).trimEnd().split(/\r?\n/) };
+  return {
+    name: file.suggestedFilename(),
+    lines: (await readFile(await file.path(), "utf8")).trimEnd().split(/\r?\n/),
+  };
 }
 
 async function runStatement(text) {
@@ -45,7 +54,9 @@ async function readSettings() {
   await page.goto(`${url}#data/Orders/settings`);
   await see("enabled, attribute <i>ttl");
   await see("checkout");
-  await page.getByRole("row", { name: /by-customer global customer \(string\) none keys only on demand active/ }).waitFor();
+  await page
+    .getByRole("row", { name: /by-customer global customer \(string\) none keys only on demand active/ })
+    .waitFor();
   await check("settings");
 }
 
@@ -70,7 +81,9 @@ async function runStatements() {
   assert.equal(new Set(items.map((item) => item.id.S)).size, 225);
   assert.equal(items.find((item) => item.id.S === "order-7").total.N, TOTAL);
   // Neither a download nor a visit to another tab runs a write again.
-  await runStatement("UPDATE Orders SET total = total + 1 SET \"constructor\" = 1 WHERE id = 'order-0' RETURNING ALL NEW *");
+  await runStatement(
+    "UPDATE Orders SET total = total + 1 SET \"constructor\" = 1 WHERE id = 'order-0' RETURNING ALL NEW *",
+  );
   await see(/^Statement succeeded/);
   await download("JSON");
   await open("Settings");
@@ -151,4 +164,13 @@ async function deleteTheTable() {
   log("queried, watched, backed up, emptied and deleted a table");
 }
 
-export const workWithATable = [readSettings, downloadAScan, runStatements, watchTheStream, hitDeletionProtection, backUp, emptyAndStop, deleteTheTable];
+export const workWithATable = [
+  readSettings,
+  downloadAScan,
+  runStatements,
+  watchTheStream,
+  hitDeletionProtection,
+  backUp,
+  emptyAndStop,
+  deleteTheTable,
+];

@@ -9,7 +9,9 @@ const see = (text) => page.getByText(text).first().waitFor();
 
 async function browse() {
   await page.goto(`${url}#data/Articles/settings`);
-  await page.getByRole("row", { name: "similar v, 1,024 dimensions, euclidean tenant (string) <i>.year (number) all active" }).waitFor();
+  await page
+    .getByRole("row", { name: "similar v, 1,024 dimensions, euclidean tenant (string) <i>.year (number) all active" })
+    .waitFor();
   await shot("console_vector_settings");
   await open("Items");
   await see("…] (1,024 numbers)");
@@ -36,7 +38,10 @@ async function search() {
   await page.setViewportSize({ width: 390, height: 800 });
   await shot("console_vector_search_narrow");
   await audit("the search");
-  assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), "the search is wider than the window");
+  assert.ok(
+    await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth),
+    "the search is wider than the window",
+  );
   // A result lacks the vector, so saving it unchanged would delete the vector.
   await press("article-4");
   assert.equal(JSON.parse(await page.locator("dialog textarea").inputValue()).v.L.length, 1024);

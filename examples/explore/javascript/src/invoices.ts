@@ -3,6 +3,7 @@ import { db } from "./db";
 
 /** Returns the amount that has been paid so far. */
 export async function recordPayment(invoice: string, payment: string, cents: number): Promise<number> {
+  // biome-ignore format: keeps the comment on the line of the request
   const { Attributes } = await db.update({ // bug: lost-response
     TableName: "Invoices",
     Key: { id: invoice },

@@ -8,6 +8,7 @@ export async function acquire(job: string, seconds: number): Promise<string | un
   const lease = randomUUID();
   const now = Math.floor(Date.now() / 1000);
   try {
+    // biome-ignore format: keeps the comment on the line of the request
     await db.put({ // bug: lost-response
       TableName: "Leases",
       Item: { job, lease, ends: now + seconds },

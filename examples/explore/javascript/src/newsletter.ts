@@ -3,6 +3,7 @@ import { randomUUID } from "node:crypto";
 import { db } from "./db";
 
 export async function subscribe(email: string): Promise<void> {
+  // biome-ignore format: keeps the comment on the line of the request
   const { Items: subscribers = [] } = await db.query({ // bug: index-lag
     TableName: "Subscribers",
     IndexName: "ByEmail",

@@ -7,7 +7,7 @@ import { json } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { handler, vote, votesFor, type VotesEvent } from "#app/ballots";
+import { handler, type VotesEvent, vote, votesFor } from "#app/ballots";
 
 let server: Server;
 

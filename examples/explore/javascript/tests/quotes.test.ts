@@ -1,7 +1,7 @@
 // Tests of quotes.
 import { expect, test } from "vitest";
-import { create } from "#app/quotes";
 import { db } from "#app/db";
+import { create } from "#app/quotes";
 
 test("each part is charged at its price", async () => {
   for (const [part, cents] of Object.entries({ bolt: 20, hinge: 350, door: 9000 })) {

@@ -1,7 +1,7 @@
 // Tests of refunds.
 import { expect, test } from "vitest";
-import { refund } from "#app/refunds";
 import { db } from "#app/db";
+import { refund } from "#app/refunds";
 
 test("a refund can be requested twice", async () => {
   await db.put({ TableName: "Bookings", Item: { id: "booking-1" } });

@@ -1,7 +1,7 @@
 // Tests of the ratings.
 import { expect, test } from "vitest";
-import { Reviews } from "#app/reviews";
 import { db } from "#app/db";
+import { Reviews } from "#app/reviews";
 
 test("a rating changes the average", async () => {
   await db.put({ TableName: "Books", Item: { title: "Emma", ratings: [5], version: "first" } });

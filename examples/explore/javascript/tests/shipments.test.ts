@@ -1,7 +1,7 @@
 // Tests of the handler that ships orders.
 import { expect, test } from "vitest";
-import { ship } from "#app/shipments";
 import { db } from "#app/db";
+import { ship } from "#app/shipments";
 
 test("a paid order gets a parcel", async () => {
   await db.put({ TableName: "Orders", Item: { id: "order-1", state: "paid" } });

@@ -1,7 +1,7 @@
 // Tests of the box office.
 import { expect, test } from "vitest";
-import { buy } from "#app/tickets";
 import { db } from "#app/db";
+import { buy } from "#app/tickets";
 
 test("the last seat is sold once", async () => {
   await db.put({ TableName: "Concerts", Item: { id: "proms", seats: 1 } });

@@ -4,6 +4,7 @@ import shop from "../shop.cjs";
 
 const { beforeEach, describe, expect, test } = vitest;
 const TIMEOUT_MS = 60_000;
+// biome-ignore lint/correctness/noEmptyPattern: vitest requires a pattern as the first parameter of a fixture
 const withFixture = test.extend({ table: [async ({}, use) => use(await shop.createTable("auto")), { auto: true }] });
 
 beforeEach(() => shop.createTable("before"), TIMEOUT_MS);

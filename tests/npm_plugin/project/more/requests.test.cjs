@@ -24,6 +24,8 @@ test("a lost response makes the SDK pay twice", async () => {
 test("a condition fails", async () => {
   await shop.db.putItem({ TableName: "orders", Item: { ...seeded.Key, note: { S: `\x9b${"a".repeat(2000)}` } } });
   for (let count = 0; count < 8; count++) await shop.orders();
-  await shop.db.deleteItem({ ...seeded, Key: { id: { S: "o1" } }, ConditionExpression: "attribute_exists(id)" }).catch(() => {});
+  await shop.db
+    .deleteItem({ ...seeded, Key: { id: { S: "o1" } }, ConditionExpression: "attribute_exists(id)" })
+    .catch(() => {});
   await shop.db.deleteItem({ ...seeded, ConditionExpression: "attribute_not_exists(id)" });
 });
