@@ -13,8 +13,9 @@ BUILD := $(VENV)/.installed-build
 INSTALL = $(BIN)/python -P scripts/setup_packages.py --use-pep517 --constraint requirements.lock
 
 .PHONY: setup help up status down raft compile clean test test-unit test-slow npm-packages test-programs test-compiled \
-	test-python check format sim soak matrix pairs model mutants up-compose engine test-compose test-kubernetes stubs \
-	api-support settings cli-reference fault-reference kustomize wheel release wheels-check chaos-page bench \
+	test-python check check-javascript javascript-tools format sim soak matrix pairs model mutants up-compose engine \
+	test-compose test-kubernetes stubs api-support settings cli-reference fault-reference kustomize wheel release \
+	wheels-check chaos-page bench \
 	bench-backups bench-checkers bench-dax bench-functions bench-goals bench-membership bench-page bench-paired \
 	bench-peers bench-reads bench-regions bench-sdk bench-splits bench-streams bench-sustained bench-testing bench-vectors
 
@@ -110,7 +111,7 @@ test-compiled: $(TESTS) compile ## Check that compiled and interpreted code beha
 test-python: $(TESTS) ## Test another Python version: the wheel, killed processes and conformance
 	$(PARALLEL) -k "fast or (packaging and not example and not compile)" $(ARGS) tests/packaging/test_packaging_installed.py tests/cluster/test_cluster_kills.py tests/conformance
 
-check: $(TESTS) ## Check formatting, lint, types, imports, stubs and conventions
+check: $(TESTS) check-javascript ## Check formatting, lint, types, imports, stubs and conventions
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
 	$(BIN)/mypy
@@ -120,9 +121,23 @@ check: $(TESTS) ## Check formatting, lint, types, imports, stubs and conventions
 	$(BIN)/python scripts/generate_stubs.py --check
 	$(PYTEST) -q tests/tidy
 
-format: $(TESTS) ## Format the code and apply lint fixes
+# There is no node_modules at the top level, because Node.js would load its packages in examples and tests.
+JS_TOOLS := scripts/javascript
+JS_BIN := $(JS_TOOLS)/node_modules/.bin
+javascript-tools: $(STAMP)
+	@$(BIN)/python tests/support/npm_packages.py --link $(JS_TOOLS)
+
+check-javascript: javascript-tools ## Check only the JavaScript: formatting, lint and types
+	$(JS_BIN)/biome check --error-on-warnings
+	$(JS_BIN)/tsc --project $(JS_TOOLS)/tsconfig.console.json
+	$(JS_BIN)/tsc --project $(JS_TOOLS)/tsconfig.npm.json
+	$(JS_BIN)/tsc --project $(JS_TOOLS)/tsconfig.explorer.json
+
+format: $(TESTS) javascript-tools ## Format the code and apply lint fixes
 	$(BIN)/ruff format .
+	$(JS_BIN)/biome format --write
 	$(BIN)/ruff check --fix .
+	$(JS_BIN)/biome check --write
 
 ##@ Simulate
 

@@ -1,9 +1,10 @@
 /** The jest environment that gives each worker a cluster. It extends jest's `node` environment. */
 declare const Environment: (new (
-  config: any,
-  context: any,
+  config: unknown,
+  context: unknown,
 ) => object) & {
   /** Adds the cluster to another environment, such as that of jsdom. */
+  // biome-ignore lint/suspicious/noExplicitAny: with `unknown`, no constructor that has parameters would match
   withTrizone<Base extends new (...args: any[]) => object>(base: Base): Base;
 };
 export = Environment;

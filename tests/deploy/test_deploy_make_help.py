@@ -13,8 +13,8 @@ pytestmark = [pytest.mark.integration, pytest.mark.skipif(shutil.which("make") i
 
 MAKEFILE = Path(__file__).parents[2] / "Makefile"
 TARGETS = set(re.findall(r"^([a-z][a-z-]*):", MAKEFILE.read_text(), re.MULTILINE))
-# `make test-slow` runs the first two, and the entry of `bench` stands for all benchmarks.
-HIDDEN = {"npm-packages", "test-programs", *(target for target in TARGETS if target.startswith("bench-"))}
+# Other targets run the first three, and the entry of `bench` stands for all benchmarks.
+HIDDEN = {"npm-packages", "test-programs", "javascript-tools", *(name for name in TARGETS if name.startswith("bench-"))}
 
 
 def make(directory: Path, *arguments: str) -> str:

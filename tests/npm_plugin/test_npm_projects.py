@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import shutil
 import socket
 from collections.abc import Iterator
 from pathlib import Path
@@ -90,7 +89,5 @@ def test_suites_written_for_jest_dynamodb_and_jest_dynalite_pass(
     project.run("jest", "--config", json.dumps(config | common), PORT=str(port))
 
 
-def test_type_declarations_type_check_against_usage_examples_and_the_source(project: Project) -> None:
-    shutil.copytree(Path(__file__).parents[2] / "plugins" / "npm", project.path / "source")
+def test_type_declarations_type_check_against_usage_examples(project: Project) -> None:
     project.run("tsc")
-    project.run("tsc", "--project", "source")

@@ -2,6 +2,7 @@
 
 `make test-slow` installs them before it starts the tests (`make npm-packages`); the fixture `npm_packages` of
 tests/conftest.py only looks them up. A cached directory is always complete, even if two runs install at once.
+`make check` installs its JavaScript tools with `--link DIRECTORY`, which fails if they are not available.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ def installed_packages(source: Path) -> Path:
 def install_packages(source: Path) -> None:
     """Install the packages of the lock file in `source` unless they are cached. Raises NoPackages and RuntimeError."""
     if shutil.which("node") is None or shutil.which("npm") is None:
-        raise NoPackages("node and npm are needed")
+        raise NoPackages("Node.js 20 or later and npm are needed, and must be on the PATH")
     directory = _cache_directory(source)
     if not directory.exists():
         directory.parent.mkdir(parents=True, exist_ok=True)
@@ -44,6 +45,15 @@ def install_packages(source: Path) -> None:
             if not directory.exists():
                 shutil.copytree(scratch, directory.with_suffix(".new"), symlinks=True, dirs_exist_ok=True)
                 directory.with_suffix(".new").rename(directory)
+
+
+def link_packages(source: Path) -> None:
+    """Install the packages, and make `source`/node_modules a link to them. Raises NoPackages and RuntimeError."""
+    install_packages(source)
+    link, target = source / "node_modules", _cache_directory(source) / "node_modules"
+    if link.resolve() != target.resolve():
+        link.unlink(missing_ok=True)
+        link.symlink_to(target)
 
 
 def cache_root() -> Path:
@@ -74,10 +84,13 @@ def _install(source: Path, directory: Path) -> None:
 
 
 if __name__ == "__main__":
-    for argument in sys.argv[1:]:
+    links = sys.argv[1] == "--link"
+    for argument in sys.argv[2:] if links else sys.argv[1:]:
         try:
-            install_packages(Path(argument))
+            (link_packages if links else install_packages)(Path(argument))
         except NoPackages as reason:
+            if links:
+                sys.exit(f"cannot install the packages of {argument}: {reason}")
             sys.stderr.write(f"the tests that need the packages of {argument} will be skipped: {reason}\n")
         except (RuntimeError, subprocess.TimeoutExpired) as error:
             sys.exit(f"cannot install the packages of {argument}: {error}")

@@ -4,7 +4,7 @@
 const { readFileSync } = require("node:fs");
 const http = require("node:http");
 const https = require("node:https");
-const { unescape } = require("node:querystring");
+const { unescape: decode } = require("node:querystring");
 const { text } = require("node:stream/consumers");
 const { TrizoneError } = require("./errors.js");
 
@@ -30,7 +30,7 @@ class Control {
   constructor(address, caFile) {
     const url = parseUrl(address, "connect or TRIZONE_CONNECT");
     this.origin = url.origin;
-    this.#auth = url.username || url.password ? `${unescape(url.username)}:${unescape(url.password)}` : undefined;
+    this.#auth = url.username || url.password ? `${decode(url.username)}:${decode(url.password)}` : undefined;
     try {
       this.ca = caFile && url.protocol === "https:" ? readFileSync(caFile, "utf8") : undefined;
     } catch (error) {

@@ -51,6 +51,7 @@ async function matches(pattern) {
  */
 async function* references(file, content, service) {
   if (!service && !/\.(ya?ml|tf)$/.test(file) && path.basename(file) !== "serverless.json") return;
+  // biome-ignore lint/suspicious/noTemplateCurlyInString: this is Terraform's syntax
   const text = content.toString().replaceAll("${path.module}", ".");
   const names = [...text.matchAll(FILE)].map((match) => match[1].trim().replace(/^['"]|['"]$/g, ""));
   if (file.endsWith(".tf")) {

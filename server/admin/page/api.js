@@ -2,14 +2,16 @@
 
 import { byId } from "./dom.js";
 
-const token = document.querySelector('meta[name="console-token"]').content;
-export const OWN_REGION = document.querySelector('meta[name="own-region"]').content;
+const token = document.querySelector('meta[name="console-token"]').getAttribute("content");
+export const OWN_REGION = document.querySelector('meta[name="own-region"]').getAttribute("content");
 
 export class ApiError extends Error {
   // `reasons` names the limits that a throttled request exceeded.
   constructor(status, code, message, reasons = []) {
     super(message);
-    Object.assign(this, { status, code, reasons });
+    this.status = status;
+    this.code = code;
+    this.reasons = reasons;
   }
 }
 

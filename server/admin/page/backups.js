@@ -4,7 +4,7 @@ import { backups, dynamodb } from "./api.js";
 import { h, setText } from "./dom.js";
 import { openDialog } from "./editor.js";
 import { bytes, count, moment, tableName } from "./format.js";
-import { Panel, PolledView, cell, figure } from "./panel.js";
+import { cell, figure, Panel, PolledView } from "./panel.js";
 import { Timeline } from "./timeline.js";
 
 const BACKUPS_SHOWN_MAX = 200;
@@ -137,7 +137,7 @@ export class BackupsView extends PolledView {
       jobs.length > JOBS_SHOWN_MAX ? `To see all ${count(jobs.length)} jobs, run: trizone backup list --json` : "";
     this.jobs.show(jobs.slice(0, JOBS_SHOWN_MAX).map(jobRow), jobs.length ? moreJobs : "No jobs.");
     const all = report.backups.toSorted(
-      (one, other) => Boolean(other.damage) - Boolean(one.damage) || other.created_ms - one.created_ms,
+      (one, other) => Number(!!other.damage) - Number(!!one.damage) || other.created_ms - one.created_ms,
     );
     const more =
       all.length > BACKUPS_SHOWN_MAX ? `To see all ${count(all.length)} backups, run: trizone backup list` : "";

@@ -1,5 +1,5 @@
 import { field, h, options } from "./dom.js";
-import { buildRequest, FILTERS, FILTER_TYPES, SORT_CONDITIONS, valueCount } from "./expressions.js";
+import { buildRequest, FILTER_TYPES, FILTERS, SORT_CONDITIONS, valueCount } from "./expressions.js";
 
 const PAGE_SIZES = [25, 100, 500];
 
@@ -15,6 +15,8 @@ export const pageSizeChoice = () =>
     {},
     options(PAGE_SIZES, (value) => `${value} items`),
   );
+
+const filterOfRow = new WeakMap();
 
 export class Builder {
   // `run()` is called when the user submits the form.
@@ -106,7 +108,6 @@ export class Builder {
       options(Object.keys(FILTER_TYPES), (value) => FILTER_TYPES[value]),
     );
     const fields = valueFields(Object.keys(FILTERS), "Value");
-    const filter = { name, type, fields };
     const row = h(
       "div",
       { class: "joined filter", role: "group", "aria-label": "Filter" },
@@ -120,7 +121,7 @@ export class Builder {
         "Remove",
       ),
     );
-    row.filter = filter;
+    filterOfRow.set(row, { name, type, fields });
     this.filters.append(row);
     name.focus();
   }
@@ -128,12 +129,13 @@ export class Builder {
   request() {
     const source = this.sources[this.source.value || 0];
     const texts = (fields) => [...fields.values.children].map((input) => input.value);
+    const filters = [...this.filters.children].map((row) => filterOfRow.get(row));
     return buildRequest({
       table: this.table.TableName,
       index: source.IndexName,
       partition: { ...this.partition, values: [this.partition.input.value] },
       sort: this.sort && { ...this.sort, condition: this.sort.condition.value, values: texts(this.sort) },
-      filters: [...this.filters.children].map(({ filter }) => ({
+      filters: filters.map((filter) => ({
         name: filter.name.value,
         type: filter.type.value,
         condition: filter.fields.condition.value,
@@ -151,7 +153,7 @@ function valueFields(conditions, label) {
   const values = h("span", { class: "joined" });
   const condition = h("select", { "aria-label": "Condition", onchange: () => show() }, options(conditions));
   const show = () => {
-    const texts = [...values.children].map((input) => input.value);
+    const texts = [...values.querySelectorAll("input")].map((input) => input.value);
     values.replaceChildren(
       ...Array.from({ length: valueCount(condition.value) }, (_, index) =>
         h("input", {

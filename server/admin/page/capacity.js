@@ -4,8 +4,8 @@ import { callsIn, hotKeys, tableNames } from "./api.js";
 import { CapacityChart, chartLegend } from "./capacity_chart.js";
 import { field, h, options, setText } from "./dom.js";
 import { count } from "./format.js";
-import { Panel, figure } from "./panel.js";
 import { isTransient } from "./paging.js";
+import { figure, Panel } from "./panel.js";
 import { regionSelect } from "./region_select.js";
 import { ThrottlingPanel } from "./throttling.js";
 
@@ -58,7 +58,7 @@ export class CapacityView {
       { onchange: () => this.go(this.table.value, this.index.value) },
       options(Object.keys(WINDOWS), (one) => WINDOWS[one].text),
     );
-    this.window.value = DEFAULT_WINDOW_S;
+    this.window.value = String(DEFAULT_WINDOW_S);
     this.fields = {
       table: field("Table", this.table),
       index: field("Global index", this.index),
@@ -113,6 +113,7 @@ export class CapacityView {
     const isListDue = !this.names?.length || performance.now() >= this.listAt;
     if (isListDue) this.listAt = performance.now() + LIST_POLL_MS;
     // A principal that may not list tables can still name one in the address.
+    /** @type {{ status: string, value?: any, reason?: any }[]} */
     const [names, report, description] = await Promise.allSettled([
       isListDue ? tableNames(region) : this.names,
       table && hotKeys({ table, index: index || undefined, since_s: Number(this.window.value) }, region),

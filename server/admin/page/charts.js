@@ -97,7 +97,7 @@ export class Charts {
       throttledPerS,
     }));
     Object.assign(this.snapshots.at(-1), { behindNode: last?.node, unknown: unknownStaleness(snapshot), terms });
-    this.tiles.forEach((tile) => this.draw(tile));
+    for (const tile of this.tiles) this.draw(tile);
   }
 
   draw({ chart, now, more, peaks, scaleName, drawing, times }) {

@@ -37,7 +37,7 @@ const shapeOf = (table) =>
     table.LatestStreamArn,
   ]);
 
-export class DataView {
+export class TablesView {
   constructor(root) {
     this.root = root;
     this.region = regionSelect(() => this.go(""));
@@ -104,7 +104,7 @@ export class DataView {
         h("li", {}, h("a", { href: hashOf(name), "aria-current": name === chosen && "true" }, name)),
       ),
     );
-    if (hadFocus) this.list.querySelector("[aria-current]")?.focus();
+    if (hadFocus) /** @type {HTMLElement} */ (this.list.querySelector("[aria-current]"))?.focus();
   }
 
   showInstead(...content) {
@@ -140,7 +140,10 @@ export class DataView {
 
 class TablePage {
   constructor(table, region, view) {
-    Object.assign(this, { table, region, view, tabs: {} });
+    this.table = table;
+    this.region = region;
+    this.view = view;
+    this.tabs = {};
     const name = table.TableName;
     const backupStarted = (backup) =>
       view.report(`Started the backup ${backup}. Follow it under `, h("a", { href: "#backups" }, "Backups"), ".");

@@ -3,9 +3,10 @@
 import { dax, failureText, flushDax } from "./api.js";
 import { h, setText } from "./dom.js";
 import { bytes, clock, count } from "./format.js";
-import { Panel, PolledView, cell, figure } from "./panel.js";
+import { cell, figure, Panel, PolledView } from "./panel.js";
 
 const FIGURES = ["Hit rate", "Hits", "Misses", "Entries", "Size", "Limit", "Evictions", "TTL"];
+/** @type {[number, string][]} */
 const TIME_UNITS = [
   [3_600_000, "h"],
   [60_000, "min"],

@@ -13,14 +13,17 @@ function fill(element, properties, children) {
   return element;
 }
 
+/** @type {<T extends keyof HTMLElementTagNameMap>(tag: T, properties?, ...children) => HTMLElementTagNameMap[T]} */
 export function h(tag, properties, ...children) {
   return fill(document.createElement(tag), properties, children);
 }
 
+/** @type {<T extends keyof SVGElementTagNameMap>(tag: T, properties?, ...children) => SVGElementTagNameMap[T]} */
 export function svg(tag, properties, ...children) {
   return fill(document.createElementNS(SVG, tag), properties, children);
 }
 
+/** @type {{ <Id extends keyof Controls>(id: Id): Controls[Id], (id: string): HTMLElement }} */
 export const byId = (id) => document.getElementById(id);
 
 // Skips unchanged text, because any write disturbs screen readers and the user's selection.
@@ -44,7 +47,7 @@ export const alertOf = (text) => h("p", { class: "error", role: "alert" }, text)
 
 // Labels each cell of a row with its column heading, for `stackingTable`.
 export function labelled(headings, row) {
-  [...row.cells].forEach((cell, column) => (cell.dataset.label = headings[column].text));
+  for (const [column, cell] of [...row.cells].entries()) cell.dataset.label = headings[column].text;
   return row;
 }
 

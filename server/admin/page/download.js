@@ -2,8 +2,8 @@
 // file name says so.
 
 import { button, field, h, options, setText } from "./dom.js";
-import { STAY_OPEN, openDialog } from "./editor.js";
-import { DOWNLOAD_BYTES_MAX, DOWNLOAD_ITEMS_MAX, collect, csvLines, jsonLines } from "./files.js";
+import { openDialog, STAY_OPEN } from "./editor.js";
+import { collect, csvLines, DOWNLOAD_BYTES_MAX, DOWNLOAD_ITEMS_MAX, jsonLines } from "./files.js";
 import { bytes, plural } from "./format.js";
 
 // The browser reads the file from its URL after the click has returned.

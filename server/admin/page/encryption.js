@@ -3,7 +3,7 @@
 import { encryption } from "./api.js";
 import { h, setText } from "./dom.js";
 import { count } from "./format.js";
-import { Panel, PolledView, cell } from "./panel.js";
+import { cell, Panel, PolledView } from "./panel.js";
 
 const TABLES_SHOWN_MAX = 200;
 const STATES = { encrypted: "Encrypted", encrypting: "Being encrypted" };
@@ -40,7 +40,7 @@ export class EncryptionView extends PolledView {
 
   show(report) {
     setText(this.trouble, report.RouterProblem && `This router has a problem: ${report.RouterProblem}`);
-    const all = report.Tables.toSorted((one, other) => hasProblem(other) - hasProblem(one));
+    const all = report.Tables.toSorted((one, other) => Number(hasProblem(other)) - Number(hasProblem(one)));
     const note =
       all.length > TABLES_SHOWN_MAX
         ? `To see all ${count(all.length)} tables, run: trizone encryption status`

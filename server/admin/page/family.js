@@ -21,9 +21,10 @@ const HEADINGS = {
 // The minimum width, which keeps the bar of a very narrow range visible.
 const BAR_PERCENT_MIN = 0.5;
 
-const valueOf = (hash) => BigInt(`0x${hash}`);
-const percentOf = (hash) => (100 * Number(valueOf(hash))) / 2 ** 128;
-const middleOf = (one) => ((valueOf(one.first_hash) + valueOf(one.last_hash) + 1n) / 2n).toString(16).padStart(32, "0");
+const toInteger = (hash) => BigInt(`0x${hash}`);
+const percentOf = (hash) => (100 * Number(toInteger(hash))) / 2 ** 128;
+const middleOf = (one) =>
+  ((toInteger(one.first_hash) + toInteger(one.last_hash) + 1n) / 2n).toString(16).padStart(32, "0");
 const shown = (value, text) => (value === null ? "–" : text(value));
 
 function bar(kind, firstHash, lastHash) {

@@ -17,6 +17,7 @@ const LABELS = {
   error: "Error code",
   close: "Close the connection",
 };
+/** @type {[RegExp, string][]} */
 const UNITS = [
   [/^for$/, "seconds"],
   [/(^|_)ms$/, "ms"],

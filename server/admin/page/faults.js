@@ -64,7 +64,8 @@ export class FaultControls {
       const advice =
         down &&
         (down.restart_obstacle || (isOn ? "Choose Restart or Heal all." : `Start it with: ${down.start_command}`));
-      [fault.text, timeLeft(fault), advice ?? ""].forEach((text, part) => setText(row.children[part], text));
+      for (const [part, text] of [fault.text, timeLeft(fault), advice ?? ""].entries())
+        setText(row.children[part], text);
     });
   }
 
@@ -110,8 +111,9 @@ export class FaultControls {
     );
     const inject = () =>
       guard(() => {
-        const given = [...fields.querySelectorAll("[name]")].filter((input) => input.value || input.validity.badInput);
-        const valueOf = (input) =>
+        const inputs = /** @type {NodeListOf<HTMLInputElement>} */ (fields.querySelectorAll("[name]"));
+        const given = [...inputs].filter((input) => input.value || input.validity.badInput);
+        const enteredValue = (input) =>
           input.type === "checkbox"
             ? input.checked
             : input.type === "number" && input.value
@@ -119,7 +121,7 @@ export class FaultControls {
               : input.value;
         return this.send({
           fault: choice.value,
-          ...Object.fromEntries(given.map((input) => [input.name, valueOf(input)])),
+          ...Object.fromEntries(given.map((input) => [input.name, enteredValue(input)])),
         }).catch((error) => Promise.reject(new Error(plainText(error.message, faultNamed(choice.value)))));
       });
     showFields();

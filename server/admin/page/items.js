@@ -9,17 +9,19 @@ import { errorText } from "./format.js";
 import { Results } from "./results.js";
 
 export class ItemsTab {
+  /** @type {new (table, onSubmit) => { form: HTMLElement, request(): object }} */
   static Builder = Builder;
 
   constructor(table, region) {
-    Object.assign(this, { table, region });
+    this.table = table;
+    this.region = region;
     this.results = new Results({
       region,
       fileName: table.TableName,
       keys: keyNames(table),
       openItem: (row) => this.openItem(row),
     });
-    this.builder = new this.constructor.Builder(table, () => this.results.show(this.builder.request()));
+    this.builder = new new.target.Builder(table, () => this.results.show(this.builder.request()));
     this.element = h("div", {}, this.builder.form, this.results.element);
   }
 

@@ -4,7 +4,7 @@ import { watchCluster } from "./api.js";
 import { BackupsView } from "./backups.js";
 import { CapacityView } from "./capacity.js";
 import { Charts } from "./charts.js";
-import { DataView } from "./data.js";
+import { TablesView } from "./data.js";
 import { DaxView } from "./dax.js";
 import { byId } from "./dom.js";
 import { EncryptionView } from "./encryption.js";
@@ -32,7 +32,7 @@ const moves = new Moves(byId("moves"), byId("advice"));
 const family = new Family(byId("family"), byId("family-count"));
 const charts = new Charts(byId("charts"));
 const partition = new PartitionView(byId("view-partition"), faultControls, load);
-const data = new DataView(byId("view-data"));
+const data = new TablesView(byId("view-data"));
 const requests = new RequestsView(byId("view-requests"));
 const capacity = new CapacityView(byId("view-capacity"));
 const transactions = new TransactionsView(byId("view-transactions"));
@@ -80,7 +80,7 @@ function showView() {
   const [named, ...rest] = location.hash.slice(1).split("/");
   const view = VIEWS.includes(named) ? named : VIEWS[0];
   for (const one of VIEWS) byId(`view-${one}`).hidden = one !== view;
-  for (const link of document.querySelectorAll(".top nav a")) {
+  for (const link of document.querySelector(".top nav").querySelectorAll("a")) {
     if (link.hash === `#${view === "partition" ? "cluster" : view}`) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
   }

@@ -3,8 +3,8 @@
 
 import { button, h, replaceIfChanged, setText, svg } from "./dom.js";
 import { duration, listed, milliseconds, partitionName, plural, when } from "./format.js";
-import { NETWORK_PX, drawNetwork, isTroubled } from "./network.js";
-import { linkText, linksOf, nodeMarks, routerText, zoneState } from "./troubles.js";
+import { drawNetwork, isTroubled, NETWORK_PX } from "./network.js";
+import { linksOf, linkText, nodeMarks, routerText, zoneState } from "./troubles.js";
 
 const ROW_PX = 30;
 const ROW_PX_DENSE = 22;
@@ -27,6 +27,7 @@ export class ClusterMap {
     this.root = root;
     this.faults = faults;
     this.shape = "";
+    this.canBreak = false;
     new ResizeObserver(() => this.snapshot && this.layOut()).observe(root);
   }
 
@@ -191,14 +192,14 @@ export class ClusterMap {
     const rowPx = partitions.length > ROWS_DENSE && !isNarrow ? ROW_PX_DENSE : ROW_PX;
     const height = NETWORK_PX + rowPx * partitions.length + 8;
     this.drawing.setAttribute("viewBox", `0 0 ${width} ${height}`);
-    this.drawing.setAttribute("height", height);
+    this.drawing.setAttribute("height", String(height));
     const at = new Map(nodes.map((node, index) => [node.id, labelPx + columnPx * (index + 0.5)]));
     let column = 0;
     for (const [az, zone] of this.zones) {
       const band = this.bands.get(az);
-      band.setAttribute("x", labelPx + columnPx * column + 3);
-      band.setAttribute("width", Math.max(0, columnPx * zone.nodes.length - 6));
-      band.setAttribute("height", height + 8);
+      band.setAttribute("x", String(labelPx + columnPx * column + 3));
+      band.setAttribute("width", String(Math.max(0, columnPx * zone.nodes.length - 6)));
+      band.setAttribute("height", String(height + 8));
       column += zone.nodes.length;
     }
     replaceIfChanged(this.network, drawNetwork(this.snapshot, this.links, at, columnPx));
@@ -207,7 +208,8 @@ export class ClusterMap {
       `Network: ${this.links.filter(isTroubled).map(linkText).join("; ") || "no link is cut or slow"}`,
     );
     const seen = new Set();
-    partitions.forEach((partition, index) => this.drawRow(partition, NETWORK_PX + 4 + rowPx * (index + 0.5), at, seen));
+    for (const [index, partition] of partitions.entries())
+      this.drawRow(partition, NETWORK_PX + 4 + rowPx * (index + 0.5), at, seen);
     for (const [key, cell] of this.replicas) {
       if (seen.has(key)) continue;
       cell.group.remove();

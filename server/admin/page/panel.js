@@ -1,7 +1,7 @@
 // A titled table with a note below it, and the base class of the views that poll for a report.
 
 import { failureText } from "./api.js";
-import { h, setText, stackingTable } from "./dom.js";
+import { alertOf, h, setText, stackingTable } from "./dom.js";
 
 const POLL_PAUSE_MS = 1000;
 
@@ -30,7 +30,10 @@ export class Panel {
 // Fetches a report while the view is visible, one request at a time, and passes it to the subclass's `show`.
 export class PolledView {
   constructor(root, fetchReport) {
-    Object.assign(this, { root, fetchReport, pollAt: 0, trouble: h("p", { class: "error", role: "alert" }) });
+    this.root = root;
+    this.fetchReport = fetchReport;
+    this.pollAt = 0;
+    this.trouble = alertOf("");
   }
 
   async poll() {
@@ -43,6 +46,8 @@ export class PolledView {
     }
     this.pollAt = performance.now() + POLL_PAUSE_MS;
   }
+
+  show(_report) {}
 
   errorText(error) {
     return failureText(error);

@@ -17,7 +17,7 @@ export class PartitionView {
       faults.press({ fault: "isolate", victim: this.partition.leader, only: "nodes" }, errors);
     byId("partition-heal").onclick = () => faults.press({ action: "heal-all" }, errors);
     byId("partition-load").onclick = () => load.toggle(errors);
-    byId("partition-choice").onchange = (event) => (location.hash = `#partition/${event.target.value}`);
+    byId("partition-choice").onchange = () => (location.hash = `#partition/${byId("partition-choice").value}`);
   }
 
   open(id = "1") {

@@ -46,7 +46,8 @@ function recordRow(record) {
 export class RecordsTab {
   // `changed()` is called after a stream was enabled.
   constructor(table, region, changed) {
-    Object.assign(this, { table, region });
+    this.table = table;
+    this.region = region;
     this.element = h("div", { class: "records" });
     if (!table.StreamSpecification?.StreamEnabled) {
       this.element.append(

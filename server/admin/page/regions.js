@@ -4,7 +4,7 @@ import { regions, setLink } from "./api.js";
 import { h, setText } from "./dom.js";
 import { openDialog } from "./editor.js";
 import { plural } from "./format.js";
-import { Panel, PolledView, cell, figure } from "./panel.js";
+import { cell, figure, Panel, PolledView } from "./panel.js";
 import { drawRegions, lagText, toneOf } from "./region_map.js";
 
 const NUMBERS = ["Lag", "Delay"];

@@ -72,7 +72,10 @@ function requestRow(entry) {
 
 export class RequestsView {
   constructor(root) {
-    Object.assign(this, { root, cursor: 0, hidden: 0, dropped: 0 });
+    this.root = root;
+    this.cursor = 0;
+    this.hidden = 0;
+    this.dropped = 0;
     this.filter = h("input", { type: "search", oninput: () => this.show() });
     this.pause = button("Pause", () => this.togglePause());
     this.trouble = alertOf("");
@@ -140,7 +143,7 @@ export class RequestsView {
 
   show() {
     const words = this.filter.value.toLowerCase().split(/\s+/);
-    const rows = [...this.rows.children];
+    const rows = [...this.rows.rows];
     for (const row of rows) row.hidden = !words.every((word) => row.dataset.text.includes(word));
     const matching = rows.filter((row) => !row.hidden).length;
     this.list.hidden = matching === 0;

@@ -12,8 +12,11 @@ const CELL_CHARACTERS_MAX = 80;
 
 export class Results {
   // The columns of `keys` come first. With `openItem(item)`, the first cell of each row is a button.
-  constructor({ region, fileName, keys, openItem }) {
-    Object.assign(this, { region, fileName, keys, openItem });
+  constructor({ region, fileName, keys, openItem = null }) {
+    this.region = region;
+    this.fileName = fileName;
+    this.keys = keys;
+    this.openItem = openItem;
     this.element = h("div", { class: "results", "aria-live": "polite" });
     this.current = null;
   }
@@ -32,7 +35,8 @@ export class Results {
     const sent = h("details", {}, h("summary", {}, "Request"), h("pre", {}, `${read.operation} ${indented(request)}`));
     this.element.replaceChildren(...content, sent);
     this.element.removeAttribute("aria-busy");
-    if (hadFocus) (this.element.querySelector(".next") ?? this.element.querySelector("button, summary")).focus();
+    const control = this.element.querySelector(".next") ?? this.element.querySelector("button, summary");
+    if (hadFocus) /** @type {HTMLElement} */ (control).focus();
   }
 
   page({ read, position }, { value: response, tookMs, servedBy }) {

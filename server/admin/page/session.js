@@ -4,11 +4,11 @@ import { session, signIn, signOut } from "./api.js";
 import { byId, setText } from "./dom.js";
 
 const LINK = "#sign-in=";
-const isRequired = document.querySelector('meta[name="sign-in"]').content === "required";
+const isRequired = document.querySelector('meta[name="sign-in"]').getAttribute("content") === "required";
 
 function showSignedOut(reason) {
   for (const element of [...byId("main").children, ...byId("top").children])
-    element.hidden = !element.matches("h1, #theme, #signed-out");
+    element.toggleAttribute("hidden", !element.matches("h1, #theme, #signed-out"));
   byId("trouble").hidden = true;
   delete byId("top").dataset.state;
   setText(byId("signed-out-reason"), reason);

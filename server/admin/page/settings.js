@@ -34,12 +34,12 @@ function keyText(table, source, role) {
   return elements.map(({ AttributeName: name }) => `${name} (${typeOf(name)})`).join(", ") || "none";
 }
 
-function capacityText(table, { ProvisionedThroughput: units, OnDemandThroughput: limits = {} }) {
+function capacityText(table, { ProvisionedThroughput: units, OnDemandThroughput: limits }) {
   if (!isOnDemand(table))
     return `provisioned, ${count(units.ReadCapacityUnits)} RCU and ${count(units.WriteCapacityUnits)} WCU`;
   const set = [
-    [limits.MaxReadRequestUnits, "read unit"],
-    [limits.MaxWriteRequestUnits, "write unit"],
+    [limits?.MaxReadRequestUnits, "read unit"],
+    [limits?.MaxWriteRequestUnits, "write unit"],
   ].filter(([limit]) => limit > 0);
   return set.length
     ? `on demand, at most ${listed(set.map(([limit, unit]) => plural(limit, unit)))} per second`

@@ -7,7 +7,9 @@ const OLDEST = { ShardIteratorType: "TRIM_HORIZON" };
 export class StreamReader {
   // Reads the records that are written from now on, where `nowS` is the current time. If it is null, reads all records.
   constructor(call, arn, nowS) {
-    Object.assign(this, { call, arn, nowS });
+    this.call = call;
+    this.arn = arn;
+    this.nowS = nowS;
     this.shards = null;
     this.needsShards = true;
     // Whether the stream is disabled and has been read to its end.

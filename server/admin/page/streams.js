@@ -3,7 +3,7 @@
 import { triggers } from "./api.js";
 import { h } from "./dom.js";
 import { bytes, count, listed, milliseconds, when } from "./format.js";
-import { Panel, cell, figure } from "./panel.js";
+import { cell, figure, Panel } from "./panel.js";
 
 const POLL_MS = 1000;
 const NUMBERS = ["Lag", "Delivered", "Discarded", "Errors", "Size"];

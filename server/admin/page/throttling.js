@@ -57,7 +57,8 @@ export class ThrottlingPanel {
     const { region, table } = this.target;
     const own = report.tables.find((one) => one.region === region && one.table === table);
     const exceptions = report.tables.filter((one) => one.on !== report.on).length;
-    Object.assign(this, { report, isOn: (own ?? report).on });
+    this.report = report;
+    this.isOn = (own ?? report).on;
     this.list.hidden = false;
     this.rows.table.hidden = !table;
     setText(this.texts.table, tableText(table, own, this.isOn));

@@ -84,7 +84,7 @@ export class Timeline {
     this.typed = h("input", {
       type: "datetime-local",
       step: 1,
-      oninput: () => this.pick(new Date(this.typed.value) / 1000),
+      oninput: () => this.pick(Date.parse(this.typed.value) / 1000),
     });
     this.button = h(
       "button",
@@ -127,7 +127,8 @@ export class Timeline {
   }
 
   update(recovery, backups) {
-    Object.assign(this, { recovery, backups });
+    this.recovery = recovery;
+    this.backups = backups;
     this.firstS = Math.ceil(recovery.earliest_ms / 1000);
     this.lastS = Math.max(this.firstS, Math.floor(recovery.latest_ms / 1000));
     const copying = recovery.done < 1 ? ` · copying the table, ${Math.floor(100 * recovery.done)} %` : "";

@@ -51,6 +51,7 @@ export function linksOf({ nodes, routers, active_faults: faults }) {
         .map(([, to]) => to);
       if (receivers.length) return { one, other, state, receivers, isInjected: true };
     }
+    /** @type {string[]} */
     const reports = directions.filter(([from]) => from.peers).map(([from, to]) => reportedState(from, to.id));
     const state =
       isRunning(one) && isRunning(other) ? (["cut", "slow"].find((bad) => reports.includes(bad)) ?? "up") : "unknown";
