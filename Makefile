@@ -95,7 +95,7 @@ test-slow: npm-packages test-programs ## Run the slow tests
 
 # Install the packages for the policy, JavaScript client and console tests. The tests themselves download nothing.
 npm-packages: $(TESTS)
-	@$(BIN)/python tests/support/npm_packages.py tests/access/simulator tests/clients/dynamodb_admin tests/clients/javascript tests/clients/javascript_dax tests/console/browser tests/npm_plugin tests/npm_plugin/oldest
+	@$(BIN)/python tests/support/npm_packages.py tests/access/simulator tests/clients/dynamodb_admin tests/clients/javascript tests/clients/javascript_dax tests/console/browser tests/npm_plugin tests/npm_plugin/oldest tests/npm_plugin/stacks
 
 # Install OpenTofu with the AWS provider, grpcurl, nginx and SeaweedFS from conda-forge, if micromamba is available,
 # and the packages of a project that pins aioboto3.

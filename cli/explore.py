@@ -31,7 +31,7 @@ from cli.start_options import (
     TemporarySecureOption,
 )
 from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError, unknown_choice
-from local.explore.running import QuietCommand, Session, run_of
+from local.explore.running import QuietCommand, Session, run_of, set_up_problem
 from local.explore.search import DEFAULT_KINDS, OutOfTime, Search, Sweep
 from local.explore.suites import JavaScriptSuite
 from local.start.options import FREE_PORT, StartOptions
@@ -107,7 +107,7 @@ def explore(
             runs = _Runs(session, command, cluster.folder.path.parent, budget, progress)
             replay = partial(_replay_command, options, other_services, command)
             with closing(JavaScriptSuite(report, runs.start, replay)) as suite:
-                first = runs.first(suite, report, repeats=not fault or REPEAT in fault)
+                first = runs.first(suite, report)
                 try:
                     runs.explore(suite, Search(report, runs.rerun, replay), first, fault, report)
                 finally:
@@ -130,6 +130,8 @@ class _Runs:
         self._budget_s = budget_s
         self._started_s = SystemClock.monotonic()
         self._usual_output = ""
+        # What exploration cannot work with, and the remedy
+        self._problem: tuple[str, str] | None = None
         self._limit_s = TIME_LIMIT_MARGIN_S
         self._progress = progress
 
@@ -144,17 +146,20 @@ class _Runs:
     def start(self, variables: Mapping[str, str]) -> QuietCommand:
         return QuietCommand(self._command, {**self._session.environment, **variables}, self._directory)
 
-    def first(self, suite: JavaScriptSuite, report: Report, *, repeats: bool) -> Run:
+    def first(self, suite: JavaScriptSuite, report: Report) -> Run:
         self._progress.show("running the command without faults")
-        for wraps in (repeats, False):
+        for watches in (True, False):
             with self._session.recording(None) as requests:
-                failure, self._usual_output = suite.record(self._progress.update, wraps=wraps)
-            # The wrappers around the application's exports can make a test fail, as when it compares functions.
-            if not (failure and wraps and suite.has_workers):
+                failure, self._usual_output = suite.record(self._progress.update, watches=watches)
+            # A few tests notice that they are watched, as when they send a response to another thread.
+            self._problem = set_up_problem(self._usual_output)
+            if not (failure and watches and suite.has_workers):
                 break
-            self._progress.show("the command has failed; running it again without watching its calls")
+            self._progress.show("the command has failed; running it again without watching its calls and responses")
             self._session.reset()
         self._progress.show("")
+        if self._problem and not report.tests and (failure or not requests):
+            raise CommandError(f"cannot explore the command: {self._problem[0]}", hint=self._problem[1])
         if failure:
             note("\n".join(map(printable, self._usual_output.expandtabs().splitlines()[-OUTPUT_LINES_SHOWN:])))
             if not report.tests:
@@ -181,6 +186,10 @@ class _Runs:
                 suite.explore(faults or _KINDS, self._limit_s, has_time, self._progress.update)
         finally:
             self._progress.show("")
+            if self._problem and report.blind:
+                report.blind = "{}; {}.".format(*self._problem)
+            elif self._problem:
+                report.leave_out("repeated calls or whole tests, because {}; {}".format(*self._problem))
             report.seconds = round(self._seconds, 3)
             if not suite.requests:
                 report.leave_out("requests of one run that the log could not show", self._session.dropped)

@@ -5,11 +5,11 @@ from __future__ import annotations
 import linecache
 import re
 from collections.abc import Callable
-from dataclasses import replace
 from enum import Enum
 from typing import Final
 
 from pytest_trizone.callers import Call, Origin, Source, Use, is_test_path, path_of, place_of
+from pytest_trizone.explore.results import RESTS, examine_result
 from pytest_trizone.explore.runs import Failure, first_line
 
 from runtime.json_type import Json
@@ -23,6 +23,10 @@ _ACCIDENT: Final = re.compile(
     r"ReferenceError|SyntaxError|RangeError: (Invalid|Maximum)"
     r"|TypeError: (Cannot (read|set|destructure|convert|use)|.* is not (a function|iterable|a constructor))"
 )
+# How jest, vitest and sinon say that a mock has got other calls
+_ABOUT_MOCK: Final = re.compile(
+    r"^.*(\)\.(not\.)?to(HaveBeen|Be)\w*Called|expected .* to (not )?(be|have been) .*called)"
+)
 
 
 class _Constant(Enum):
@@ -34,29 +38,47 @@ class _Constant(Enum):
         return self.name
 
 
-def origin_of(message: Json, test_file: str, head_of: Callable[[str], str]) -> Origin:
-    """`test_file` is test code, whatever its name."""
-    frames = message["frames"]
-    if not frames:
-        return Origin.of_caller("")
-    in_tests = [one for one in frames if path_of(one["line"]) == test_file or is_test_path(path_of(one["line"]))]
-    lines, inner = [one["line"] for one in frames], [one["line"] for one in frames if one not in in_tests]
-    source: Source = "application" if lines[0] in inner else "helper" if len(lines) > 1 else "test"
-    call = Call(*message["call"]) if message.get("call") and source == "application" else None
-    if call:
-        step = (f"call {call.number} of {call.function}",)
-    elif "served" in message:
-        step = (f"HTTP request {message['served']}",)
+def origin_of(message: Json, test_file: str, head_of: Callable[[str], str], result: Json | None = None) -> Origin:
+    """`test_file` is test code, whatever its name. `result` is that of the request's call, if it is to be searched."""
+    lines, context = list(message["lines"]), message.get("call") or {}
+    in_tests = [line for line in lines if path_of(line) == test_file or is_test_path(path_of(line))]
+    inner, http_request = [line for line in lines if line not in in_tests], context.get("httpRequest", "")
+    # Test code in the middle of a call is a mock, which acts for the test. In a server, it is middleware.
+    is_mocked = not http_request and lines[: len(inner)] != inner
+    is_application = not lines or (lines[0] in inner and not is_mocked)
+    source: Source = "application" if is_application else "helper" if lines[1:] else "test"
+    if context and (is_application or http_request):
+        step = step_of(context)
     else:
         # A helper in test code stands for the application, so its own line is no part of the step.
-        callers = in_tests if source == "application" else in_tests[1:]
-        step = (" ".join(f"{one['line']}:{one['column']}" for one in callers),)
-    path = _named(inner, head_of) if source == "application" else ()
-    is_paginated = bool(message.get("isPaginated"))
-    origin = Origin(
-        source, tuple(dict.fromkeys((lines[0], *inner))), step if step[0] else None, is_paginated, path, call
+        step = tuple(in_tests if is_application else in_tests[1:])
+    uses = set(map(Use, message["uses"])) if "uses" in message else None
+    if uses is not None and result and "value" in result:
+        _search(message.get("response", {}), message["operation"], uses, result["value"])
+    return Origin(
+        source,
+        tuple(dict.fromkeys((*lines[:1], *inner))) or ("",),
+        step or None,
+        bool(message.get("isPaginated")),
+        _named(inner, head_of) if is_application else (),
+        Call(context["name"], context["number"]) if is_application and context.get("isRepeatable") else None,
+        bool(message.get("isSetup")),
+        uses,
+        message.get("body", ""),
+        http_request,
     )
-    return replace(origin, uses=set(map(Use, message["uses"])), body=message["body"]) if "uses" in message else origin
+
+
+def step_of(call: Json) -> tuple[str, ...]:
+    return (f"call {call['number']} of {call['name']}",)
+
+
+def _search(response: Json, operation: str, uses: set[Use], value: object) -> None:
+    if response.get(RESTS.get(operation, "")):
+        # A page token is not watched, so code that has taken it may have encoded it in the result.
+        if Use.CHECKED_REST in uses and "Count" in response:
+            uses.add(Use.PASSED_ON)
+        examine_result(response, operation, uses, value)
 
 
 def _named(lines: list[str], head_of: Callable[[str], str]) -> tuple[str, ...]:
@@ -86,4 +108,5 @@ def failure_of(error: Json) -> Failure:
     is_accident = bool(line and _ACCIDENT.match(text))
     if is_accident and code:
         summary += f" in `{first_line(code)}`"
-    return Failure(summary, text, is_accident and not is_test_path(path_of(line)), error["isAssertion"])
+    is_crash = is_accident and not is_test_path(path_of(line))
+    return Failure(summary, text, is_crash, error["isAssertion"], is_about_mock=bool(_ABOUT_MOCK.match(text)))

@@ -18,6 +18,7 @@ from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError
 from local.base.signals import StopRequests
 from local.explore.running import Session, run_of
 from local.explore.search import Sweep
+from local.explore.suites import UNWATCHED
 from local.explore.workers import Workers
 from local.temporary.command import run_command
 from runtime.texts import printable
@@ -31,9 +32,10 @@ def replaying(token: str, note: Callable[[str], None]) -> Callable[..., int]:
 
     Even if the command succeeds, the replacement fails when the request log shows a bug or no fault was injected.
     """
-    fault, at, test = token.partition("@")
+    fault, at, test = token.removeprefix(UNWATCHED).partition("@")
+    in_test = partial(_in_test, watches=not token.startswith(UNWATCHED))
     try:
-        replay = partial(_in_test, Injection.parse(fault), test) if at else partial(_everywhere, Sweep.parse(token))
+        replay = partial(in_test, Injection.parse(fault), test) if at else partial(_everywhere, Sweep.parse(token))
     except ValueError as error:
         raise CommandError(f"--replay: {error}", hint="copy it from a finding", exit_code=EXIT_USAGE) from error
 
@@ -57,7 +59,7 @@ def _everywhere(sweep: Sweep, session: Session, launch: Launch) -> tuple[int, li
     return status, list({one.identity: printable(one.headline) for one in logged_findings(run_of(requests))}.values())
 
 
-def _in_test(injection: Injection, name: str, _: Session, launch: Launch) -> tuple[int, list[str]]:
+def _in_test(injection: Injection, name: str, _: Session, launch: Launch, *, watches: bool) -> tuple[int, list[str]]:
     def direct() -> list[str]:
         problems = [f"the command did not run the test {name!r} with trizone-test; explore it again"]
         for test in workers.tests([name], lambda: not has_ended.is_set()):
@@ -67,7 +69,7 @@ def _in_test(injection: Injection, name: str, _: Session, launch: Launch) -> tup
         return list(filter(None, problems))
 
     has_ended = Event()
-    workers = Workers("replay", Clients(), wraps=injection.repeats_call, keeps_timeouts=not injection.repeats_call)
+    workers = Workers("replay", Clients(), watches=watches, keeps_timeouts=not injection.repeats_call)
     with closing(workers), ThreadPoolExecutor(1) as pool:
         problems = pool.submit(direct)
         try:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import subprocess
@@ -119,6 +120,12 @@ class QuietCommand:
         end_command(self._directory)
         self._child.poll()
         self._output.close()
+
+
+def set_up_problem(output: str) -> tuple[str, str] | None:
+    """Return the cause and the remedy if node/callers.js has reported a set-up that exploration cannot work with."""
+    match = re.search(r'^trizone explore: (\[".*"\])$', output, re.MULTILINE)
+    return tuple(json.loads(match[1])) if match else None
 
 
 def run_of(requests: list[Request], failure: str = "", output: str = "", usual_output: str = "") -> Run:

@@ -22,10 +22,19 @@ from pytest_trizone.explore.runs import Run
 from pytest_trizone.explore.suite import Suite
 
 from local.explore.running import QuietCommand
+from local.explore.tokens import Outlines, note_dropped_token, outlines_of
 from local.explore.workers import WaitingTest, Workers
 from runtime.clock import SystemClock
 
-_NOT_REPEATABLE: Final = "repeats of writes that were not traced to a call of an exported function"
+_NOT_REPEATABLE: Final = (
+    "repeats of writes that were not traced to an HTTP request, or to a call that returns a promise"
+)
+_NOT_WATCHED: Final = (
+    "repeats of functions and the use of responses, in tests that fail while exploration watches them, as when a "
+    "response or a function is sent to another thread"
+)
+# The start of a replay token for such a test
+UNWATCHED: Final = "unwatched:"
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,8 +42,9 @@ class _Recorded:
     duration_s: float
     regions: frozenset[str]
     has_fake_timers: bool
-    # Whether it has passed with wrappers around the application's exports
-    is_wrapped: bool
+    # Whether it has passed while its calls and responses were watched
+    is_watched: bool
+    outlines: Outlines
 
 
 class JavaScriptSuite:
@@ -62,12 +72,12 @@ class JavaScriptSuite:
         self._waiting: WaitingTest | None = None
         self._limit_s: float | None = None
 
-    def record(self, show: Callable[[str], None], *, wraps: bool) -> tuple[str, str]:
+    def record(self, show: Callable[[str], None], *, watches: bool) -> tuple[str, str]:
         """Run the command without faults. Returns how it has failed ("" on success), and its last output.
 
         A second call adds the tests that have not passed before.
         """
-        workers, command = self._launch("record", None, wraps=wraps)
+        workers, command = self._launch("record", None, watches=watches)
         seen, self._left_out, self.requests = set[str](), Counter(), 0
         for test in self._tests:
             started_s = SystemClock.monotonic()
@@ -85,9 +95,11 @@ class JavaScriptSuite:
                 self._suite.record(test.name, run, duration_s)
             elif test.name not in self._recorded:
                 regions = frozenset(request.region for request in run.requests)
-                self._recorded[test.name] = _Recorded(duration_s, regions, test.has_fake_timers, wraps)
+                outlines = outlines_of(run, test.results)
+                self._recorded[test.name] = _Recorded(duration_s, regions, test.has_fake_timers, watches, outlines)
+                self._report.leave_out(_NOT_WATCHED, not watches)
                 self._suite.record(test.name, run, duration_s)
-                writes = (one for one in run.requests if wraps and one.is_write and run.is_application(one))
+                writes = (one for one in run.requests if watches and one.is_write and run.is_application(one))
                 self._report.leave_out(_NOT_REPEATABLE, sum(run.origin(one).call is None for one in writes))
         self._report.tests = len(self._recorded) if self.requests else None
         self._left_out += Counter({"tests that are concurrent or expected to fail": workers.unreported})
@@ -103,8 +115,8 @@ class JavaScriptSuite:
         def arrange(rounds: list[list[Trial]]) -> Iterator[Trial]:
             # With a budget, one more start of the command lets every combination come before any second test.
             parts = (rounds,) if has_time is None else (rounds[:1], rounds[1:])
-            for part, wraps in product(parts, (True, False)):
-                trials = [one for one in chain.from_iterable(part) if self._recorded[one.test].is_wrapped == wraps]
+            for part, watches in product(parts, (True, False)):
+                trials = [one for one in chain.from_iterable(part) if self._recorded[one.test].is_watched == watches]
                 yield from self._in_order_of_command(trials)
 
         self._limit_s = limit_s
@@ -127,7 +139,7 @@ class JavaScriptSuite:
         if not self._advance():
             self.close()
             self._wanted = set(wanted)
-            self._launch("explore", self._wanted, wraps=any(self._recorded[one].is_wrapped for one in wanted))
+            self._launch("explore", self._wanted, watches=any(self._recorded[one].is_watched for one in wanted))
             self._advance()
         return self._waiting
 
@@ -147,8 +159,8 @@ class JavaScriptSuite:
         self._advance()
         self.close()
 
-    def _launch(self, mode: str, wanted: Collection[str] | None, *, wraps: bool) -> tuple[Workers, QuietCommand]:
-        workers = Workers(mode, self._clients, wraps=wraps, keeps_timeouts=mode == "record")
+    def _launch(self, mode: str, wanted: Collection[str] | None, *, watches: bool) -> tuple[Workers, QuietCommand]:
+        workers = Workers(mode, self._clients, watches=watches, keeps_timeouts=mode == "record")
         self._command.callback(workers.close)
         command = self._command.enter_context(closing(self._start(workers.variables)))
         self._tests = self._command.enter_context(closing(workers.tests(wanted, command.is_running, self._limit_s)))
@@ -169,10 +181,11 @@ class JavaScriptSuite:
         run = waiting.run(injection, *time_limits_s(injection, recorded.duration_s))
         if waiting.is_lost and recorded.has_fake_timers:
             return replace(run, obstacle="faults after which a retry waits for a fake timer")
+        note_dropped_token(run, outlines_of(run, waiting.results), recorded.outlines)
         return run
 
     def replay_command(self, test: str, injection: Injection) -> str:
-        return self._replay(f"{injection}@{test}")
+        return self._replay(f"{UNWATCHED * (not self._recorded[test].is_watched)}{injection}@{test}")
 
     def close(self) -> None:
         self._command.close()

@@ -3,9 +3,10 @@
 A worker sends these messages, and waits for the response to each:
 
     file    the names of a file's tests, and the address of its cluster  -> the names of the tests to run
-    start   a test is about to run, after the reset                      -> the call to repeat and the probe, if any
-    repeat  that call has been reached                                   -> where a copy of it must connect, if any
-    stop    the test's teardown is about to run; the requests' origins   -> nothing
+    start   a test is about to run, after the reset                      -> any call to repeat, its rival, the probe
+    rival   the rival's call is about to be made                         -> nothing
+    repeat  the call to repeat has been reached                          -> where a copy of it must connect, if any
+    stop    the teardown is about to run; the origins and the results    -> nothing
     end     the test has ended, perhaps with an error                    -> whether to run it again, and to hide errors
 
 A copy of a call sends `parameters` and `request` before each request, and finally its `outcome`.
@@ -23,7 +24,7 @@ from types import SimpleNamespace
 from typing import Any, Final
 
 from pytest_trizone.addresses import Addresses
-from pytest_trizone.callers import INVOCATION_ID, TEST_PATH, Origin
+from pytest_trizone.callers import INVOCATION_ID, TEST_PATH, Call, Origin
 from pytest_trizone.clients import Clients
 from pytest_trizone.control import Control
 from pytest_trizone.errors import TrizoneError
@@ -33,12 +34,13 @@ from pytest_trizone.explore.repeating import NOT_MADE_AGAIN, Repetition
 from pytest_trizone.explore.runs import Failure, Run
 from pytest_trizone.explore.window import Window
 from pytest_trizone.races.experiment import Experiment
+from pytest_trizone.races.outcomes import Outcome
 from pytest_trizone.races.race import CALL_S_MAX
 from pytest_trizone.races.stepping import CURRENT, complete
 from pytest_trizone.races.tables import Tables
 
 from local.explore.channel import Channel, Listener, Lost
-from local.explore.messages import failure_of, origin_of, result_of
+from local.explore.messages import failure_of, origin_of, result_of, step_of
 from local.explore.sources import head_of
 from runtime.json_type import Json
 from wire.callers import CALLER_HEADER, OWN_CALLER
@@ -77,6 +79,8 @@ class WaitingTest:
         self.name = name
         # Whether the test has sent a request while timers were fake, and whether its worker is beyond use
         self.has_fake_timers = self.is_lost = False
+        # Of the last run, by Origin.step: the results of the calls that have read a page or sent a batch
+        self.results: dict[tuple[str, ...], Json] = {}
         self._channel = channel
         self._cluster = cluster
         self._is_isolated = is_isolated
@@ -96,7 +100,7 @@ class WaitingTest:
 
     def run(self, injection: Injection | None, limit_s: float | None = None, call_limit_s: float = CALL_S_MAX) -> Run:
         """Run the test once. If its worker hangs or dies, that is the run's failure."""
-        self._origins, self._window = {}, None
+        self._origins, self._window, self.results = {}, None, {}
         run = Run((), origins=self._origins)
         try:
             try:
@@ -109,7 +113,8 @@ class WaitingTest:
             self.is_lost = True
             run = self._with_requests(run, has_own_faults=False)
             if injection and injection.repeats_call:
-                return replace(run, obstacle=f"calls of {injection.operation}(), because its test then {symptom}")
+                name = run.name_of(Call(injection.operation, injection.position))
+                return replace(run, obstacle=f"calls of {name}, because its test then {symptom}")
             return replace(run, failure=Failure(str(symptom), is_stuck=True))
 
     def _follow(self, run: Run, injection: Injection | None, limit_s: float | None, call_limit_s: float) -> Run:
@@ -117,13 +122,22 @@ class WaitingTest:
         repeat = injection if injection and injection.repeats_call else None
         probe = injection and {name: getattr(injection, name) for name in ("kind", "operation", "position")}
         call = repeat and {"name": repeat.operation, "number": repeat.position}
-        message = self._respond(limit_s, repeat=call, probe=probe)
+        rival, before_rival = repeat.rival if repeat else None, None
+        other = rival and {"name": rival.function, "number": rival.number}
+        message = self._respond(limit_s, repeat=call, rival=other, probe=probe)
+        if rival and message["type"] == "rival":
+            before_rival = Tables(self._cluster.client_for)
+            with suppress(TrizoneError):
+                before_rival.save(rival.region)
+            message = self._respond(limit_s)
         obstacle = NOT_MADE_AGAIN if repeat else ""
         if repeat and message["type"] == "repeat":
-            findings, obstacle = self._repeat(repeat, run, call_limit_s)
+            findings, obstacle = self._repeat(repeat, run, call_limit_s, before_rival)
             run, message = replace(run, repeated=findings), self._respond(limit_s)
+        self.results = {step_of(result): result for result in message["results"]}
         for origin in message["origins"]:
-            self._note(origin)
+            is_searched = "response" in origin and injection and injection.kind in ("short-page", "unprocessed")
+            self._note(origin, self.results.get(step_of(origin["call"])) if is_searched else None)
         self.has_fake_timers |= bool(message.get("hasFakeTimers"))
         run = self._with_requests(run, has_own_faults=bool(message.get("hasFaults")))
         end = self._respond(limit_s)
@@ -159,13 +173,16 @@ class WaitingTest:
                 self._tables.restore(self._tables.state())
                 self._cluster.control.call("settle")
 
-    def _note(self, origin: Json) -> None:
-        self._origins[origin["id"]] = origin_of(origin, self.name.partition("::")[0], head_of)
+    def _note(self, origin: Json, result: Json | None = None) -> None:
+        self._origins[origin["id"]] = origin_of(origin, self.name.partition("::")[0], head_of, result)
 
-    def _repeat(self, injection: Injection, run: Run, limit_s: float) -> tuple[list[Finding], str]:
+    def _repeat(
+        self, injection: Injection, run: Run, limit_s: float, before_rival: Tables | None
+    ) -> tuple[list[Finding], str]:
         control, client_for = self._cluster.control.call, self._cluster.client_for
         experiment = Experiment(control, client_for, blocks=True, limit_s=limit_s, reads_consistently=True)
-        return complete(Repetition(experiment, injection, lambda: partial(self._call, limit_s), run).results())
+        repetition = Repetition(experiment, injection, lambda: partial(self._call, limit_s), run, before_rival)
+        return complete(repetition.results())
 
     def _call(self, limit_s: float) -> object:
         """Have the worker make a copy of its call, and return the result. This runs as a SteppedCall."""
@@ -180,26 +197,27 @@ class WaitingTest:
                 if message["type"] == "parameters":
                     call.on_parameters(message["operation"], parameters)
                 else:
-                    self._note(message["origin"])
-                    headers = {"X-Amz-Target": message["target"], INVOCATION_ID: message["origin"]["id"]}
+                    self._note(origin := message["origin"])
+                    headers = {"X-Amz-Target": origin["operation"], INVOCATION_ID: origin["id"]}
                     request = SimpleNamespace(headers=headers, body=message["body"].encode())
                     complete(call.before_request(message["region"], request, blocks=True))
                 channel.respond(**parameters)
+        call.outgoing += map(Outcome.of, message["outgoing"])
         return result_of(message)
 
 
 class Workers:
     """The workers of one run of a test command. Must be closed."""
 
-    def __init__(self, mode: str, clients: Clients, *, wraps: bool, keeps_timeouts: bool) -> None:
+    def __init__(self, mode: str, clients: Clients, *, watches: bool, keeps_timeouts: bool) -> None:
         """`mode` is "record" for the first run, "explore" for reruns, or "replay".
 
-        Calls can be repeated only if a worker `wraps` the application's exports.
+        Only a worker that `watches` marks the calls in test code, and observes the use of responses.
         """
         self._listener = Listener()
         self._clients = clients
         settings = {"module": str(_MODULE), "address": self._listener.address, "testPath": TEST_PATH.pattern}
-        options = {"mode": mode, "wraps": wraps, "keepsTimeouts": keeps_timeouts}
+        options = {"mode": mode, "watches": watches, "keepsTimeouts": keeps_timeouts}
         # The command's environment needs these.
         self.variables = {"TRIZONE_EXPLORER": json.dumps(settings | options)}
         # The number of tests that are concurrent or expected to fail

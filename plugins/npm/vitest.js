@@ -53,13 +53,6 @@ function trizone(options = {}) {
       const root = path.resolve(test.root ?? config.root ?? "");
       test.provide = { ...test.provide, trizone: { options, owner, root } };
     },
-    /** Lets an exploration see the calls into the application. @param {string} code @param {string} id */
-    transform(code, id) {
-      if (!process.env.TRIZONE_EXPLORER || !/^\/.*\.[cm]?[jt]sx?$/.test(id) || id.includes("/node_modules/")) return;
-      const watch = 'globalThis.process?.[Symbol.for("trizone-test/watch")]';
-      const call = `${watch}?.(__vite_ssr_exports__, ${JSON.stringify(id)})`;
-      return { code: `${code}\n;typeof __vite_ssr_exports__ === "object" && ${call};`, map: null };
-    },
     async closeBundle() {
       for (const listener of listeners.splice(0)) listener.close();
       await Promise.all([...servers.values()].map((server) => server.stop()));

@@ -5,7 +5,7 @@ from contextlib import closing
 from dataclasses import replace
 
 import pytest
-from pytest_trizone.callers import Call
+from pytest_trizone.callers import Call, Use
 from pytest_trizone.explore.findings import Problem, Verdict
 from pytest_trizone.explore.report import OUT_OF_TIME, Report
 from pytest_trizone.explore.runs import Failure, Run
@@ -17,6 +17,7 @@ from local.explore.messages import failure_of, origin_of
 from local.explore.running import run_of
 from local.explore.search import OutOfTime, Search, Sweep
 from local.explore.sources import head_of
+from local.explore.tokens import note_dropped_token, outlines_of
 
 pytestmark = pytest.mark.unit
 
@@ -151,12 +152,12 @@ HEADS = {"db.ts": "  private async list(ids) {", "app.t": 'app.post("/pay", asyn
 
 
 def origin(*lines, **more):
-    frames = [{"line": line, "column": "1"} for line in lines]
-    return origin_of({"frames": frames, **more}, "checks.ts", lambda line: HEADS.get(line[:5], ""))
+    return origin_of({"lines": lines, **more}, "checks.ts", lambda line: HEADS.get(line[:5], ""))
 
 
 def test_request_from_an_anonymous_callback_is_attributed_to_the_enclosing_function():
-    found = origin("db.ts:5 in <anonymous>", "db.ts:4 in list", "api.ts:2 in get", "checks.ts:3 in t", call=["get", 2])
+    call = {"name": "get", "number": 2, "isRepeatable": True}
+    found = origin("db.ts:5 in <anonymous>", "db.ts:4 in list", "api.ts:2 in get", "checks.ts:3 in t", call=call)
     assert (found.source, found.call) == ("application", Call("get", 2))
     assert found.path == ("db.ts:5 in list", "api.ts:2 in get")
 
@@ -199,7 +200,50 @@ def test_function_around_a_line_of_typescript_is_found(tmp_path, number, head):
 def test_request_is_traced_to_the_test_or_helper_that_sent_it():
     assert origin("checks.ts:3 in t").source == "test"
     assert origin("test-utils.ts:1 in f", "checks.ts:3 in t").source == "helper"
-    assert origin("db.ts:4 in list", served=1).step != origin("db.ts:4 in list", served=2).step
+
+
+def test_test_code_inside_a_call_is_a_mock_unless_it_is_middleware():
+    lines = "db.ts:4 in list", "checks.ts:3 in t", "app.ts:9 in route"
+    call = {"name": "GET", "number": 1, "isRepeatable": True}
+    assert origin(*lines, call=call).source == "helper"
+    served = origin(*lines, call=call | {"httpRequest": "GET /items"})
+    assert (served.source, served.call_name) == ("application", "GET /items")
+
+
+def test_call_that_takes_a_callback_is_one_step_but_cannot_be_repeated():
+    first, second = (origin(f"db.ts:{line} in save", call={"name": "save", "number": 1}) for line in (4, 5))
+    assert (first.step, first.call) == (second.step, None)
+    assert first.step is not None
+
+
+@pytest.mark.parametrize(
+    ("value", "outgoing", "is_dropped"),
+    [
+        ({"items": [{"id": "a"}], "cursor": None, "more": False}, [], True),
+        ({"items": [{"id": "a"}], "cursor": "eyJpZCI6ImEifQ", "more": False}, [], False),
+        ({"items": [{"id": "a"}], "cursor": None, "more": True}, [], False),
+        ({"items": [{"id": "a"}], "cursor": None, "more": False}, [["continue"]], False),
+    ],
+)
+def test_token_that_a_mapper_took_is_dropped_if_the_call_leaves_nothing_new(value, outgoing, is_dropped):
+    taken = origin("db.ts:4 in list", call={"name": "list", "number": 1}, uses=["checked rest", "passed on"])
+    usual = {"value": {"items": [{"id": "a"}, {"id": "b"}], "cursor": None, "more": False}, "outgoing": []}
+    run = Run([Request(invocation_id="1", fault="short-page", last_key={"id": {"S": "a"}})], origins={"1": taken})
+    outlines = outlines_of(run, {taken.step: {"value": value, "outgoing": outgoing}})
+    note_dropped_token(run, outlines, outlines_of(Run(()), {taken.step: usual}))
+    assert taken.uses == {Use.CHECKED_REST, Use.DROPPED_REST if is_dropped else Use.PASSED_ON}
+
+
+@pytest.mark.parametrize(
+    ("text", "is_about_mock"),
+    [
+        ("expect(jest.fn()).toHaveBeenCalledTimes(expected)", True),
+        ('expected "vi.fn()" to be called 1 times, but got 2 times', True),
+        ("expect(received).toBe(expected)", False),
+    ],
+)
+def test_assertion_on_the_calls_of_a_mock_is_recognized(text, is_about_mock):
+    assert failure_of({"name": "Error", "text": text, "isAssertion": True}).is_about_mock == is_about_mock
 
 
 @pytest.mark.parametrize(("text", "is_crash"), [("Cannot read properties of undefined", True), ("no item", False)])

@@ -28,10 +28,14 @@ def package(npm_packages: Callable[[Path], Path], tmp_path_factory: pytest.TempP
 def project(
     request: pytest.FixtureRequest, package: Path, npm_packages: Callable[[Path], Path], tmp_path: Path
 ) -> Project:
-    """With the indirect parameter "oldest", the project has jest 29, vitest 3 and TypeScript 5."""
-    installed = npm_packages(HERE / "oldest" if getattr(request, "param", None) == "oldest" else HERE)
+    """With the indirect parameter "oldest", the project has jest 29, vitest 3 and TypeScript 5.
+
+    With "stacks", it is the application of that directory.
+    """
+    name = getattr(request, "param", "newest")
+    installed = npm_packages(HERE if name == "newest" else HERE / name)
     modules = tmp_path / "shop" / "node_modules"
-    shutil.copytree(HERE / "project", modules.parent)
+    shutil.copytree(HERE / ("stacks/app" if name == "stacks" else "project"), modules.parent)
     shutil.copytree(package, modules / "trizone-test")
     for entry in (installed / "node_modules").iterdir():
         (modules / entry.name).symlink_to(entry)

@@ -22,6 +22,8 @@ TS_JEST = json.dumps({"ts$": ["ts-jest", {"tsconfig": {"module": "commonjs", "is
 COMMANDS = {
     "vitest": ["node", "node_modules/vitest/vitest.mjs", "run"],
     "jest": ["node", "node_modules/jest/bin/jest.js", "--testRegex=test.ts$", f"--transform={TS_JEST}"],
+    "jest-commonjs": ["node", "node_modules/jest/bin/jest.js"],
+    "jest-esm": ["env", "ESM=1", "node", "--experimental-vm-modules", "node_modules/jest/bin/jest.js"],
 }
 
 
@@ -107,6 +109,85 @@ def test_explore_finds_bugs_in_jest_and_vitest_suites_and_lists_the_tests_it_ski
     race = found["race PutItem ::deposit"]
     replayed = run(project, shlex.split(race["replay"]), **variables)
     assert (replayed.returncode, [row for row in race["requests"] if row not in replayed.stderr]) == (1, [])
+
+
+@pytest.mark.parametrize("project", ["stacks"], indirect=True)
+@pytest.mark.parametrize(
+    ("store", "entry", "runner"),
+    [
+        ("v3", "fields", "jest-esm"),
+        ("document", "express", "vitest"),
+        ("v2", "nest", "jest-commonjs"),
+        ("electrodb", "fastify", "vitest"),
+        ("dynamoose", "direct", "jest-commonjs"),
+    ],
+)
+def test_every_stack_gives_the_same_findings_and_none_for_the_fixed_code(project, store, entry, runner):
+    variables = {"STORE": store, "ENTRY": entry}
+    ended, report = explore(project, "--", *COMMANDS[runner], "shop.test", SHOP="buggy", **variables)
+    found = {(one["kind"], one["callers"][0], one["http_request"]) for one in report["results"]}
+    is_http = entry in ("express", "nest", "fastify")
+    assert found == {
+        (kind, f"buggy.mjs:{line}", http_request if is_http else None)
+        for kind, line, http_request in [
+            ("race", "6 in like", "POST /like/a"),
+            ("lost-response", "11 in pay", "POST /pay/a"),
+            ("short-page", "16 in list", "GET /list"),
+            ("crash", "23 in ship", "POST /ship/a"),
+        ]
+    }
+    assert {(one["verdict"], one["line"].partition(":")[0]) for one in report["results"]} == {
+        ("finding", f"stores/{store}.cjs")
+    }
+    assert (ended.returncode, report["left_out"]) == (1, {})
+    ended, fixed = explore(project, "--", *COMMANDS[runner], "shop.test", SHOP="fixed", **variables)
+    assert (ended.returncode, fixed["coverage"]) == (0, report["coverage"])
+
+
+@pytest.mark.parametrize("project", ["stacks"], indirect=True)
+@pytest.mark.parametrize("runner", ["jest-commonjs", "vitest"])
+def test_verdicts_follow_what_the_code_does_with_responses_errors_and_mocks(project, runner):
+    ended, report = explore(project, "--", *COMMANDS[runner], "habits.test")
+    results = [other for one in report["results"] for other in (one, *one["also"])]
+    found = {(one["verdict"], one["problem"], one["test"].rpartition("::")[2]): one for one in results}
+    assert {key for key in found if key[0] != "not-handled"} == {
+        ("advice", "not-awaited", "old data > a write is not awaited"),
+        ("test-assumption", "failed", "old data > a page token is passed on"),
+        ("finding", "overwritten", "old data > a put undoes the change that an earlier call has made"),
+        ("finding", "swallowed", "old data > an error is swallowed"),
+        ("advice", "swallowed", "old data > an error is handed to a mock"),
+        ("finding", "applied-twice", "old data > a response is serialized"),
+        ("finding", "overwritten", "old data > a request has a long body in chunks"),
+        ("finding", "half-done", "old data > middleware guards a request"),
+        ("advice", "failed-own-condition", "old data > middleware guards a request"),
+        ("finding", "not-resent", "unprocessed items are logged"),
+    }
+    assert [count for what, count in report["left_out"].items() if "while exploration watches" in what] == [1]
+    assert "call:    PUT /like\n" in ended.stdout
+    for problem, test in [("applied-twice", "a response is serialized"), ("half-done", "middleware guards a request")]:
+        finding = found["finding", problem, f"old data > {test}"]
+        replayed = run(project, shlex.split(finding["replay"]))
+        assert (replayed.returncode, finding["description"] in replayed.stderr) == (1, True)
+
+
+def test_explore_names_a_test_environment_that_replaces_that_of_the_preset(project):
+    config = {"preset": "trizone-test/jest-dynamodb", "testEnvironment": "node", "testRegex": "presets/dynamodb"}
+    ended = run(project, ["trizone", "explore", "--", *COMMANDS["jest-commonjs"], f"--config={json.dumps(config)}"])
+    assert ended.returncode == 1
+    assert ["remove testEnvironment" in line for line in ended.stderr.splitlines()[1:]] == [False, True]
+
+
+def test_explore_names_a_runner_whose_private_members_have_changed(project):
+    (project.path / "changed.cjs").write_text(
+        """module.exports = class extends require("trizone-test/jest") {
+          handleTestEvent(event, { rootDescribeBlock, ...state }) {
+            return super.handleTestEvent(event, state);
+          }
+        };"""
+    )
+    ended = run(project, ["trizone", "explore", "--", *COMMANDS["jest-commonjs"], "--env=./changed.cjs", "first"])
+    _, cause, remedy = ended.stderr.splitlines()
+    assert (ended.returncode, "jest has changed a private member" in cause, "as tested" in remedy) == (1, True, True)
 
 
 def test_explore_command_reruns_a_nodejs_script_with_faults_and_reports_its_error(project):

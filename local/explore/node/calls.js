@@ -1,104 +1,157 @@
-// Notices the calls from test code into the application, by wrapping the functions that the application exports.
+// Follows each call from a test into the application through its asynchronous context.
 
 const { AsyncLocalStorage } = require("node:async_hooks");
-const { readFileSync } = require("node:fs");
+// Tests may replace the global timers.
+const { setImmediate } = require("node:timers");
 const { types } = require("node:util");
-const { callingFile } = require("./stacks.js");
+const { MARK } = require("./instrumenting.js");
+const { noteMock, watchOutgoing } = require("./outgoing.js");
+const { copy, snapshotOf } = require("./values.js");
 
-// Further calls of a function in one test are not watched, because reading the stack takes time.
-const CALLS_MAX = 100;
+const running = new AsyncLocalStorage();
 
-const isObject = (value) => typeof value === "object" && value !== null;
-const isPlain = (value) => isObject(value) && !Object.getPrototypeOf(Object.getPrototypeOf(value) ?? value);
-const isClass = (value) => typeof value === "function" && Function.prototype.toString.call(value).startsWith("class");
+class Call {
+  // Whether its end is known. That of a function is if it returns a promise.
+  isRepeatable = false;
+  // Whether it has told its caller that its work is done
+  hasSucceeded = false;
+  // Whether it has ended, and its last request has too
+  isOver = false;
+  // The number of stacks that have been kept for it
+  traces = 0;
+  // Its `value` or `error`, and its `outgoing` calls. It is set only if `watchResult` was called.
+  result;
+  // For an HTTP request: ends it with an error, and closes its connection.
+  abort;
+  #hasEnded = false;
+  #requests = 0;
+  #outgoing;
+  #onOver = () => {};
+  over = new Promise((resolve) => {
+    this.#onOver = () => resolve(undefined);
+  });
 
-// Copies plain data. Instances of classes, such as clients, and functions are shared between the copies.
-function copy(value, copies = new Map()) {
-  if (copies.has(value)) return copies.get(value);
-  if (types.isMap(value) || types.isSet(value)) return new value.constructor(copy([...value], copies));
-  if (types.isProxy(value) || !(Array.isArray(value) || isPlain(value))) return value;
-  const clone = Array.isArray(value) ? value.slice() : Object.create(Object.getPrototypeOf(value));
-  copies.set(value, clone);
-  for (const key of Reflect.ownKeys(value)) clone[key] = copy(value[key], copies);
-  return clone;
-}
-
-class Calls {
-  #current = new AsyncLocalStorage();
-  #wrappers = new WeakMap();
-  #sources = new Map();
-  #counts = new Map();
-  #isTest;
-  #beforeCall;
-
-  // `beforeCall` gets a call, and a function that copies it. It may return a promise for which the call waits.
-  constructor(isTest, beforeCall) {
-    this.#isTest = isTest;
-    this.#beforeCall = beforeCall;
+  // `number` counts the test's calls with this name. An HTTP request is named after its method, and has `METHOD /path`
+  // in `httpRequest`. Only a copy of a call has a `channel`.
+  constructor({ name, number, httpRequest, channel }) {
+    this.name = name;
+    this.number = number;
+    this.httpRequest = httpRequest;
+    this.channel = channel;
   }
 
-  // The call that is running, with its `name` and its `number` among the calls with that name.
-  get current() {
-    const call = this.#current.getStore();
-    return call?.hasEnded ? undefined : call;
+  static get current() {
+    const call = running.getStore();
+    return call?.isOver ? undefined : call;
   }
 
-  restartNumbers() {
-    this.#counts.clear();
+  get isUnfinished() {
+    return this.#hasEnded && !this.isOver;
   }
 
-  // Returns what to use in place of a value that the module `file` has exported or returned.
-  watch(value, name, file) {
-    if (!(isObject(value) || typeof value === "function") || types.isProxy(value)) return value;
-    if (this.#wrappers.has(value)) return this.#wrappers.get(value);
-    this.#wrappers.set(value, value);
-    if (typeof value === "function" && !isClass(value)) {
-      const apply = (target, receiver, args) => this.#call(name.replace(/\W/g, "_"), file, target, receiver, args);
-      if (!value._isMockFunction) this.#wrappers.set(value, new Proxy(value, { apply }));
-    } else if (isPlain(value)) {
-      this.#watchMembers(value, file);
-    } else if (this.#defines(file, isClass(value) ? value : value.constructor)) {
-      for (const owner of [value, value.prototype ?? Object.getPrototypeOf(value)]) this.#watchMembers(owner, file);
+  run(work) {
+    return running.run(this, work);
+  }
+
+  watchResult() {
+    if (!this.#hasEnded) this.#outgoing ??= watchOutgoing(() => Call.current === this);
+  }
+
+  // Keeps the call going until the returned function is called.
+  hold() {
+    this.#requests++;
+    return () => this.#settle(--this.#requests);
+  }
+
+  // `outcome` has a `value` or an `error`. Further outcomes are ignored.
+  end(outcome, hasSucceeded = !("error" in outcome)) {
+    if (this.#hasEnded) return;
+    [this.#hasEnded, this.hasSucceeded] = [true, hasSucceeded];
+    if (this.#outgoing) {
+      const result =
+        "error" in outcome ? { error: `${outcome.error?.name ?? "Error"}` } : { value: snapshotOf(outcome.value) };
+      this.result = { ...result, outgoing: this.#outgoing() };
     }
-    return this.#wrappers.get(value);
+    this.#settle(this.#requests);
   }
 
-  #watchMembers(owner, file) {
-    for (const [name, { value, writable }] of Object.entries(Object.getOwnPropertyDescriptors(owner))) {
-      const isMethod = writable && typeof value === "function" && name !== "constructor";
-      if (isMethod) owner[name] = this.watch(value, name, file);
-    }
-  }
-
-  // The classes of libraries are left alone.
-  #defines(file, type) {
-    if (!isClass(type)) return false;
-    if (!this.#sources.has(file)) this.#sources.set(file, readFileSync(file, "utf8").match(/\bclass [\w$]+/g) ?? []);
-    return this.#sources.get(file).includes(`class ${type.name}`);
-  }
-
-  #call(name, file, target, receiver, args) {
-    const number = (this.#counts.get(name) ?? 0) + 1;
-    const invoke = (values) => Reflect.apply(target, receiver, values);
-    if (this.current || number > CALLS_MAX || !this.#isTest(callingFile())) return invoke(args);
-    this.#counts.set(name, number);
-    // The result of a factory has further functions of the application.
-    const watch = (result) => (args.includes(result) ? result : this.watch(result, name, file));
-    const run = (values, more) => this.#run({ name, number, ...more }, () => invoke(values), watch);
-    const ready = this.#beforeCall({ name, number }, (more) => run(copy(args), more));
-    return ready ? ready.then(() => run(args)) : run(args);
-  }
-
-  #run(call, invoke, watch) {
-    let isPending = false;
-    try {
-      const result = this.#current.run(call, invoke);
-      isPending = types.isPromise(result) && result.constructor.name === "Promise" && !Object.keys(result).length;
-      return isPending ? result.then(watch).finally(() => (call.hasEnded = true)) : watch(result);
-    } finally {
-      call.hasEnded = !isPending;
-    }
+  // Work that nothing awaits may send its next request right after a response.
+  #settle(requests) {
+    if (!this.#hasEnded || requests) return;
+    setImmediate(() => {
+      this.isOver ||= !this.#requests;
+      if (this.isOver) this.#onOver();
+    });
   }
 }
 
-module.exports = { Calls, isPlain };
+// Makes a call of a function, and returns its result.
+function callFunction(call, target, receiver, args) {
+  let result;
+  try {
+    result = call.run(() => Reflect.apply(target, receiver, args));
+  } catch (error) {
+    call.end({ error });
+    throw error;
+  }
+  const [onValue, onError] = [(value) => call.end({ value }), (error) => call.end({ error })];
+  // Other objects may start their work when `then` is called.
+  if (types.isPromise(result) && result.constructor.name === "Promise") {
+    call.isRepeatable = true;
+    result.then(onValue, onError);
+  } else if (call.httpRequest && result?.then) {
+    // Fastify sends the request in the context of whoever first waits for it.
+    call.isRepeatable = true;
+    call.run(async () => result).then(onValue, onError);
+  } else {
+    // The work may go on in a callback, or in the returned object.
+    call.end({ value: undefined }, result === undefined && !args.some((one) => typeof one === "function"));
+    call.result = undefined;
+  }
+  return result;
+}
+
+const kinds = new WeakMap();
+
+// Whether a function is neither test code nor built in. That of a library may wrap one of the application.
+function mayBeApplication(target) {
+  if (!kinds.has(target)) {
+    const source = Function.prototype.toString.call(target);
+    const isBuiltIn = /^function [\w$]+\(\) \{ \[native code\] \}$/.test(source);
+    kinds.set(target, !isBuiltIn && !source.includes(MARK));
+  }
+  return kinds.get(target);
+}
+
+// Returns the name and the `httpRequest` of a call. Fastify's `inject` takes a request without a server.
+function identify(name, options) {
+  const url = name === "inject" && (options?.url ?? options?.path ?? options);
+  if (typeof url !== "string" || !url.startsWith("/")) return { name: name.replace(/\W/g, "_") || "_" };
+  const method = String(options.method ?? "GET").toUpperCase();
+  return { name: method, httpRequest: `${method} ${url.split("?")[0]}` };
+}
+
+// Returns the function that the marks of instrumenting.js call. `onCall` is that of explorer.js.
+function hookFor(isInTest, onCall) {
+  const watch = (target, receiver, name) => {
+    if (typeof target !== "function") return target;
+    if (!mayBeApplication(target)) return Function.prototype.bind.call(target, receiver);
+    return (...args) =>
+      onCall(identify(name, args[0]), (call) => {
+        return call
+          ? callFunction(call, target, receiver, call.channel ? copy(args) : args)
+          : Reflect.apply(target, receiver, args);
+      });
+  };
+  return (value, name) => {
+    noteMock(value);
+    // Test code that runs inside an HTTP request or a copy is a mock.
+    if (!isInTest() || name === false || value == null || Call.current?.httpRequest || Call.current?.channel)
+      return value;
+    return name
+      ? watch(value, undefined, name)
+      : new Proxy({}, { get: (_, key) => watch(value[key], value, String(key)) });
+  };
+}
+
+module.exports = { Call, hookFor };

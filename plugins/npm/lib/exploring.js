@@ -8,6 +8,19 @@ const KEY = Symbol.for("trizone-test/explorer");
 const NO_TIMEOUT_MS = 2 ** 30;
 
 /**
+ * Runs work that relies on members which the runner does not document, and tells an exploration if they have changed.
+ * @template T @param {string} runner @param {() => T} work
+ */
+async function usingPrivateMembers(runner, work) {
+  try {
+    return await work();
+  } catch (/** @type {any} */ error) {
+    if (error.name === "TypeError") explorer?.reportRunner?.(runner, error.message);
+    throw error;
+  }
+}
+
+/**
  * Yields each test below a group, with its titles.
  * @param {any} group @param {string[]} titles @returns {Generator<[any, string[]]>}
  */
@@ -66,6 +79,14 @@ const withExploration = (Base) =>
 
         /** @param {any} event @param {any} state */
         async handleTestEvent(event, state) {
+          // Jest does not wait for the events that define tests, so the base must get those at once.
+          if (!/^add_|definition$/.test(event.name))
+            await usingPrivateMembers("jest", () => this.#follow(event, state));
+          await super.handleTestEvent?.(event, state);
+        }
+
+        /** @param {any} event @param {any} state */
+        async #follow(event, state) {
           const { name, hook } = event;
           const test = event.test ?? state.currentlyRunningTest;
           if (name === "run_start") {
@@ -77,13 +98,13 @@ const withExploration = (Base) =>
           if (this.#originals.has(test)) {
             if (["beforeEach", "test_fn_start"].includes(step) && !this.#isStarted) {
               this.#isStarted = true;
-              await this.#file.start(this.#originals.get(test));
+              await this.#file.start(this.#originals.get(test), true);
             }
+            if (step === "test_fn_start") this.#file.begin?.();
             if (!explorer.keepsTimeouts) Object.assign(hook ?? test, { timeout: NO_TIMEOUT_MS });
             if (step === "afterEach") await this.#file.stop();
             if (step === "test_done") await this.#end(test);
           }
-          await super.handleTestEvent?.(event, state);
         }
 
         get #snapshots() {
@@ -114,7 +135,6 @@ const withExploration = (Base) =>
 
 /** Call it before vitest collects the tests of a file. @param {any} vi */
 function prepareVitest(vi) {
-  Reflect.set(process, Symbol.for("trizone-test/watch"), explorer.watchExports);
   if (!explorer.keepsTimeouts) vi.setConfig({ testTimeout: NO_TIMEOUT_MS, hookTimeout: NO_TIMEOUT_MS });
   if (isRerun) Reflect.get(globalThis, "__vitest_worker__").config.snapshotOptions.updateSnapshot = "none";
 }
@@ -129,7 +149,10 @@ async function exploreInVitest(root, session, hooksOf, vi) {
   Reflect.set(globalThis, KEY, file);
   hooksOf(root).afterAll.unshift(() => file.close());
   const tests = new Set(await select(file, root, root.projectName));
-  for (const { afterEach } of new Set([...tests].map((test) => hooksOf(test.suite ?? root)))) {
+  for (const suite of new Set([...tests].map((test) => test.suite ?? root))) {
+    const { beforeEach, afterEach } = hooksOf(suite);
+    // The hooks of the innermost group run last.
+    beforeEach.push((/** @type {any} */ { task }) => void ((task.suite ?? root) === suite && file.begin?.()));
     // Which end of the list runs first depends on `sequence.hooks`.
     afterEach.unshift(() => file.stop());
     afterEach.push(() => file.stop());
@@ -139,7 +162,7 @@ async function exploreInVitest(root, session, hooksOf, vi) {
   if (isRerun) for (const test of tests) Object.assign(test, { retry: 0, repeats });
   return async (/** @type {any} */ test) => {
     if (!tests.has(test)) return;
-    await file.start(test);
+    await file.start(test, true);
     /** @type {Promise<void> | undefined} */
     let ending;
     // Vitest reports these apart from any test, but in production they would end the process.
@@ -158,4 +181,10 @@ async function exploreInVitest(root, session, hooksOf, vi) {
   };
 }
 
-module.exports = { exploreInVitest, isExploring: Boolean(explorer), prepareVitest, withExploration };
+module.exports = {
+  exploreInVitest,
+  isExploring: Boolean(explorer),
+  prepareVitest,
+  usingPrivateMembers,
+  withExploration,
+};

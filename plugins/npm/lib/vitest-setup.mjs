@@ -29,13 +29,18 @@ await session.open();
 // The vm pools give each file new globals, but the same `process`.
 for (const holder of [globalThis, process]) Reflect.set(holder, KEY, session);
 
-if (exploring.isExploring) exploring.prepareVitest(vi);
-
 // Vitest sets up automatic fixtures before it calls any registered hook. So the reset is put directly at the
 // front of the file's hooks, once they have been collected.
 /** @type {any} */
 const suites = TestRunner ?? (await import(/* @vite-ignore */ String("vitest/suite")));
-suites.getCurrentSuite().on("beforeAll", async (/** @type {unknown} */ file) => {
+await exploring.usingPrivateMembers("vitest", () => {
+  if (exploring.isExploring) exploring.prepareVitest(vi);
+  const onCollected = (/** @type {unknown} */ file) => exploring.usingPrivateMembers("vitest", () => resetFirst(file));
+  suites.getCurrentSuite().on("beforeAll", onCollected);
+});
+
+/** @param {unknown} file */
+async function resetFirst(file) {
   const hooksOf = suites.getSuiteHooks ?? suites.getHooks;
   /** @type {Record<string, ((...args: any[]) => unknown)[]>} */
   const hooks = hooksOf(file);
@@ -59,7 +64,8 @@ suites.getCurrentSuite().on("beforeAll", async (/** @type {unknown} */ file) => 
     Object.assign((/** @type {unknown[]} */ ...args) => reset.then(() => hook(...args)), hook),
   );
   hooks.beforeEach = [({ task }) => (reset = start(task)), ...waiting];
-});
+}
+
 afterEach(async ({ task: { concurrent, result } }) => {
   if (result?.state === "fail" && result.errors) await session.reportRequests(result.errors);
   await session.afterTest(concurrent);

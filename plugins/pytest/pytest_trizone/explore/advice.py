@@ -24,9 +24,11 @@ def results_without_faults(run: Run) -> Iterator[Finding]:
     for at, request in enumerate(run.requests):
         if request.outcome != "ok" or not run.is_application(request):
             continue
+        origin = run.origin(request)
         if request.is_write and Use.NOT_AWAITED in run.uses(request):
-            yield Finding(Problem.NOT_AWAITED, Problem.NOT_AWAITED.value, request, Verdict.ADVICE)
-        if (origin := run.origin(request)).call:
+            symptom = f"it outlived {origin.call_name}" if origin.call else ""
+            yield Finding(Problem.NOT_AWAITED, Problem.NOT_AWAITED.value, request, Verdict.ADVICE, symptom)
+        if origin.call:
             similar[origin.call, request.caller, request.shape].append(request)
         if problem := _problem_of_write(run, at) if request.is_write else _problem_of_read(run, request):
             verdict = _verdict_on_limit(run, request) if problem is Problem.LIMIT_BEFORE_FILTER else Verdict.ADVICE

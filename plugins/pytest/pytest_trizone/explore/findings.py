@@ -207,9 +207,17 @@ class Finding:
         return list(Problem).index(Problem.EXTRA_ITEM if is_stored else self.problem)
 
     @property
-    def stands_alone(self) -> bool:
-        """Whether it is advice that no fix of another result on its line would settle, such as that on cost."""
-        return self.problem in (Problem.NOT_AWAITED, Problem.STORM, Problem.SCAN_FOR_ONE_ITEM, Problem.WASTEFUL_FILTER)
+    def topic(self) -> tuple[object, ...]:
+        """Of the advice with one topic, only the worst is reported, and none if there is a finding."""
+        if self.problem is Problem.NOT_AWAITED:
+            return self.identity
+        is_about_cost = self.problem in (Problem.STORM, Problem.SCAN_FOR_ONE_ITEM, Problem.WASTEFUL_FILTER)
+        return *self.identity[1:3], is_about_cost
+
+    def is_same_request(self, other: Finding) -> bool:
+        """Whether both concern one line, and the same caller if that line has several."""
+        is_same_caller = not (self.is_shared and other.caller) or place_of(self.caller) == place_of(other.caller)
+        return self.identity[1:3] == other.identity[1:3] and is_same_caller
 
     def is_same_bug(self, other: Finding) -> bool:
         """Whether one change is likely to fix both.

@@ -166,7 +166,8 @@ def _writer_of(run: Run, call: Call, requests: list[Request]) -> str:
     """Return `path::function` of the function that the test has called, or what identifies an HTTP route."""
     if (origin := run.origin(requests[0])).http_request:
         # The path may hold an id, and the outermost function may be middleware that all routes share.
-        return " ".join([call.function, *map(place_of, origin.path)])
+        places = {place_of(line) for request in requests if request.is_write for line in run.origin(request).path}
+        return " ".join([call.function, *sorted(places)])
     return f"{path_of(origin.lines[-1])}::{call.function}"
 
 

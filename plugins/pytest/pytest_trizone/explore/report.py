@@ -13,7 +13,7 @@ from typing import Any, Final
 from xml.etree.ElementTree import Element, SubElement, tostring
 
 from ..errors import InvalidUsage
-from .findings import Finding, Verdict, labelled
+from .findings import Finding, Problem, Verdict, labelled
 from .injections import KINDS, LIMIT_BEFORE_FILTER
 
 ACCEPTED_FILE: Final = "trizone-accepted.txt"
@@ -99,7 +99,8 @@ class Report:
     def add(self, result: Finding) -> None:
         if result.verdict in (Verdict.FINDING, Verdict.ADVICE) and not self.accepted.isdisjoint(_names(result)):
             result = replace(result, verdict=Verdict.ACCEPTED)
-        if result.verdict not in (Verdict.FINDING, Verdict.ACCEPTED):
+        # It is often the caller of a shared helper that fails to await it.
+        if result.verdict not in (Verdict.FINDING, Verdict.ACCEPTED) and result.problem is not Problem.NOT_AWAITED:
             result = replace(result, is_shared=False)
         is_about_test = result.verdict is Verdict.FLAKY and result.test
         self._results.setdefault((result.verdict, result.test if is_about_test else result.identity), result)
@@ -119,15 +120,12 @@ class Report:
         return len(self.of(Verdict.FINDING)) + bool(self.blind)
 
     def of(self, verdict: Verdict) -> list[Finding]:
-        """Return the results with a verdict, worst first, and each bug once.
-
-        A line gets advice only if nothing worse is known of it, or if the advice `stands_alone`.
-        """
+        """Return the results with a verdict, worst first, and each bug once."""
         results = sorted(self._all_of(verdict), key=_order)
         if verdict is Verdict.ADVICE:
             known = (*results[::-1], *self._all_of(Verdict.FINDING, Verdict.ACCEPTED))
-            worst = {(result.identity[1:3], result.stands_alone): result for result in known}
-            return [result for result in results if worst[result.identity[1:3], result.stands_alone] is result]
+            worst = {result.topic: result for result in known}
+            return [result for result in results if worst[result.topic] is result]
         bugs: list[list[Finding]] = []
         for result in results:
             same = (bug for bug in bugs if verdict is Verdict.FINDING and any(map(result.is_same_bug, bug)))
@@ -137,7 +135,7 @@ class Report:
         # A rerun's advice on the request of a finding is not listed separately, so it belongs here.
         for advice in self._all_of(Verdict.ADVICE) if verdict is Verdict.FINDING else ():
             for bug in bugs:
-                kinds = {result.kind for result in bug if result.identity[1:3] == advice.identity[1:3]}
+                kinds = {result.kind for result in bug if result.is_same_request(advice)}
                 if advice.replay and kinds and advice.kind not in kinds:
                     bug.append(advice)
                     break

@@ -1,0 +1,1 @@
+export function parse(code: string, options: object): object;
