@@ -4,6 +4,7 @@ import copy
 import json
 import pickle
 from contextlib import closing
+from types import SimpleNamespace
 from unittest import mock
 
 import botocore.session
@@ -97,7 +98,7 @@ def test_watched_response_looks_like_the_original_and_is_passed_on_if_the_test_r
     page, uses = run("return page")
     assert (repr(page), isinstance(page, dict), uses) == (repr(PAGE), True, set())
     assert (page["Count"], uses) == (1, {Use.PASSED_ON})
-    assert page == PAGE
+    assert (page, page.__class__) == (PAGE, dict)
 
 
 @pytest.mark.parametrize(
@@ -145,6 +146,17 @@ def test_probe_makes_a_conflict_look_like_a_failed_condition(run):
     with pytest.raises(ClientError, match=r"\[ConditionalCheckFailed\]") as raised:
         run("pass", Injection("as-failed-condition", "TransactWriteItems", 1), error)
     assert raised.value.response["CancellationReasons"][0]["Code"] == "ConditionalCheckFailed"
+
+
+def test_probe_also_changes_the_cancellation_reasons_of_pynamodb_5(run, client):
+    error = ClientError({"Error": {"Message": "[None, TransactionConflict]"}}, "TransactWriteItems")
+    error.cancellation_reasons = [None, SimpleNamespace(code="TransactionConflict", message="")]
+    fail = mock.Mock(side_effect=error)
+    client.meta.events.register("before-parameter-build", fail)
+    with pytest.raises(ClientError, match="ConditionalCheckFailed"):
+        run("pass", Injection("as-failed-condition", "TransactWriteItems", 1), {"service_error_code": "Unused"})
+    client.meta.events.unregister("before-parameter-build", fail)
+    assert error.cancellation_reasons[1].code == "ConditionalCheckFailed"
 
 
 @pytest.mark.usefixtures("run")

@@ -1,6 +1,6 @@
 """Builds our wheels and installs them into new environments, without a network.
 
-Run as a script by `make test-programs`, it downloads the packages of a project that pins aioboto3.
+Run as a script by `make test-programs`, it downloads the packages of a project that pins aioboto3 and others.
 """
 
 from __future__ import annotations
@@ -18,7 +18,11 @@ from npm_packages import cache_root
 
 PIP = (sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check")
 # This aioboto3 brings botocore 1.34, the oldest that the plugin supports. The other tests use a recent one.
-PINNED = ("aioboto3==12.3.0", "pytest==8.3.5", "pytest-xdist==3.6.1")
+PINNED = (
+    *("aioboto3==12.3.0", "pytest==8.3.5", "pytest-xdist==3.6.1"),
+    # The tests of exploration also need these. The tests' own environment has Flask and PynamoDB 6.
+    *("pynamodb==5.5.1", "django==5.2.20", "fastapi==0.170.12", "httpx==0.29.0", "uvicorn==0.59.0"),
+)
 
 
 def build(source: str | Path, directory: Path) -> Path:

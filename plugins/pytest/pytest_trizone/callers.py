@@ -10,22 +10,25 @@ import sysconfig
 import threading
 from collections.abc import Awaitable, Callable, Iterable, Iterator, MutableMapping, Sequence
 from contextlib import suppress
-from contextvars import ContextVar
-from dataclasses import dataclass
+from contextvars import Context, ContextVar
+from dataclasses import dataclass, field
 from enum import Enum
 from itertools import dropwhile, groupby, takewhile
 from pathlib import Path
 from traceback import walk_stack
 from types import CodeType, FrameType
-from typing import Any, Final, Literal, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 from urllib.parse import quote
+
+if TYPE_CHECKING:
+    from asyncio import AbstractEventLoop
 
 CALLER_HEADER: Final = "x-trizone-caller"
 INVOCATION_ID: Final = "amz-sdk-invocation-id"
 WRAPPERS_MAX: Final = 10
 BODY_BYTES_MAX: Final = 16_384
 # Recognized by name, because a Lambda project may contain its own copy of these packages.
-_SDK: Final = frozenset(("boto3", "botocore", "aioboto3", "aiobotocore", __package__))
+_SDK: Final = frozenset(("boto3", "botocore", "aioboto3", "aiobotocore", "pynamodb", __package__))
 _RUNNERS: Final = frozenset(("_pytest", "pluggy"))
 # Since Python 3.12, these have no frames of their own.
 _COMPREHENSIONS: Final = frozenset(("<listcomp>", "<dictcomp>", "<setcomp>"))
@@ -77,6 +80,23 @@ class Call(NamedTuple):
     function: str
     # The 1-based position among the test's calls that have this function name and send a request.
     number: int
+
+
+@dataclass(eq=False, slots=True)
+class HttpRequest:
+    """An HTTP request that the application under test is serving."""
+
+    method: str
+    path: str
+    # The context variables and the event loop with which it has arrived
+    context: Context
+    loop: AbstractEventLoop | None
+    # Sends it again, and returns the response. None unless the rerun may repeat it.
+    resend: Callable[[], object] | None = None
+    on_response: list[Callable[[dict[str, Any]], None]] = field(default_factory=list)
+
+
+HTTP_REQUEST: Final[ContextVar[HttpRequest | None]] = ContextVar("trizone_http_request", default=None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -199,8 +219,9 @@ class Callers:
         # The origins by the SDK's invocation id. They are collected only while this is not None.
         self.origins: dict[str, Origin] | None = None
         self.is_in_setup = False
-        # The calls of those origins, by their outermost frames in the application
-        self.calls: dict[FrameType, Call] = {}
+        # The calls of those origins, by their HTTP requests or their outermost frames in the application
+        self.calls: dict[FrameType | HttpRequest, Call] = {}
+        self.serving: list[HttpRequest] = []
         self._steps: dict[object, tuple[str, ...]] = {}
         # Runs before each request of those calls. Its argument `blocks` is true for a synchronous client.
         self.before_request: Callable[..., Awaitable[None]] | None = None
@@ -223,6 +244,15 @@ class Callers:
         """Return this thread's outermost frame of the application below any test code."""
         lines = self._lines_by_frame(walk_stack(sys._getframe()))
         return (None, *takewhile(lambda frame: not self.is_test(lines[frame]), lines))[-1]
+
+    def running_request(self) -> HttpRequest | None:
+        """Return the HTTP request for which this thread or task works."""
+        serving = list(self.serving)
+        if (request := HTTP_REQUEST.get()) in serving:
+            return request
+        # A thread pool does not pass context variables on.
+        is_helping = len(serving) == 1 and not self._step(frame for frame, _ in walk_stack(sys._getframe()))
+        return serving[0] if is_helping else None
 
     def is_own_file(self, filename: str) -> bool:
         return bool(self._path_of(filename))
@@ -271,14 +301,25 @@ class Callers:
             source: Source = "application" if lines[0] in inner and not is_mocked else "helper" if lines[1:] else "test"
             step = self._step(frames)[source != "application" :]
             named = _named([frame for frame, line in own.items() if line in inner]) if source == "application" else []
-            path, call = tuple(own[frame] for frame in named), self._call_of(own) if lines[0] in inner else None
+            path, request = tuple(own[frame] for frame in named), self.running_request()
+            call = self._call_of(request or self._entry_of(own)) if lines[0] in inner else None
+            http_request = f"{request.method} {request.path}" if request and call else ""
             # While a call runs in another thread, the test may move on from starting it to waiting for it.
             step = self._steps.setdefault((call, source), step) if call else step
             lines_of_origin = tuple(dict.fromkeys((lines[0], *inner)))
             is_setup = self.is_in_setup or any(map(_calls_set_up, frames))
             text = body.decode() if len(body) <= BODY_BYTES_MAX else ""
             self.origins[invocation_id] = Origin(
-                source, lines_of_origin, step or None, is_paginated, path, call, is_setup, USES.get(), text
+                source,
+                lines_of_origin,
+                step or None,
+                is_paginated,
+                path,
+                call,
+                is_setup,
+                USES.get(),
+                text,
+                http_request,
             )
         return quote(lines[0], safe="/:", errors="replace") if lines else ""
 
@@ -297,13 +338,16 @@ class Callers:
                 found[frame] = f"{path}:{number} in {name}"
         return found
 
-    def _call_of(self, lines: dict[FrameType, str]) -> Call | None:
-        """Return the call of the outermost application frame that test code has called."""
+    def _entry_of(self, lines: dict[FrameType, str]) -> FrameType | None:
+        """Return the outermost application frame that test code has called."""
         inside_test = dropwhile(lambda frame: not self.is_test(lines[frame]), reversed(lines))
-        if (entry := next((frame for frame in inside_test if not self.is_test(lines[frame])), None)) is None:
+        return next((frame for frame in inside_test if not self.is_test(lines[frame])), None)
+
+    def _call_of(self, entry: FrameType | HttpRequest | None) -> Call | None:
+        if entry is None:
             return None
         if entry not in self.calls:
-            function = function_name(entry)
+            function = entry.method if isinstance(entry, HttpRequest) else function_name(entry)
             self.calls[entry] = Call(function, 1 + sum(call.function == function for call in [*self.calls.values()]))
         return self.calls[entry]
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import threading
 from contextlib import closing
 from functools import cache
@@ -20,6 +21,16 @@ def installed(module: str) -> Any:
         return import_module(module)
     except ImportError:
         return None
+
+
+def require_botocore(oldest: tuple[int, ...]) -> None:
+    """Raise InvalidUsage if the project has a botocore before `oldest`, the first version with what the caller uses."""
+    version = getattr(installed("botocore"), "__version__", None)
+    if version and tuple(map(int, re.findall(r"\d+", version))) < oldest:
+        raise InvalidUsage(
+            f"botocore {version} is too old: Trizone cannot redirect its requests\n"
+            "next: install boto3 and botocore 1.34 or later, as with `pip install 'boto3>=1.34'`"
+        )
 
 
 class Clients:

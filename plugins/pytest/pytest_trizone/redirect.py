@@ -2,7 +2,8 @@
 
 Environment variables do not reach a client that already exists, so two private methods of each library are replaced:
 the one that chooses a request's URL, and the one that sends it. Everything between them is still the client's own, such
-as its event handlers, retries and timeouts. Other services are not redirected.
+as its event handlers, retries and timeouts. Other services are not redirected. PynamoDB 5 uses only the first
+method, and gives its requests directly to the connections of its client.
 
 Requests are signed as root, unless the cluster checks signatures and the client's credentials are meant for it.
 """
@@ -10,12 +11,14 @@ Requests are signed as root, unless the cluster checks signatures and the client
 from __future__ import annotations
 
 import os
+import secrets
 import socket
+import sys
 import threading
 from collections.abc import Callable
 from functools import lru_cache
 from typing import Any, Final
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, WeakValueDictionary
 
 import pytest
 from botocore import UNSIGNED  # type: ignore[import-untyped]
@@ -26,7 +29,7 @@ from botocore.httpsession import URLLib3Session  # type: ignore[import-untyped]
 from botocore.session import Session  # type: ignore[import-untyped]
 
 from .addresses import Addresses
-from .callers import CALLER_HEADER, Callers
+from .callers import CALLER_HEADER, INVOCATION_ID, Callers
 from .clients import installed
 from .races.stepping import CURRENT, complete
 from .races.tables import IS_INTERNAL
@@ -64,6 +67,8 @@ class Redirect:
         self._own_credentials: WeakKeyDictionary[Any, Any] = WeakKeyDictionary()
         # Keyed by the Endpoint object of a client that was redirected.
         self._configs: WeakKeyDictionary[Any, Any] = WeakKeyDictionary()
+        # The Endpoint objects of PynamoDB 5's clients, by the id of their own connections
+        self._bypassed: WeakValueDictionary[int, Any] = WeakValueDictionary()
         # A client's own connections may use a proxy, and do not trust the cluster's certificate.
         self._connections = connections
         self._patches = pytest.MonkeyPatch()
@@ -84,6 +89,7 @@ class Redirect:
 
     def _patch_botocore(self) -> None:
         create, resolve, send = Session.create_client, BaseClient._resolve_endpoint_ruleset, Endpoint._send
+        send_directly = URLLib3Session.send
 
         def create_client(session: Any, *more: Any, **named: Any) -> Any:
             return _note_endpoint(create(session, *more, **named), named)
@@ -95,6 +101,10 @@ class Redirect:
                 client, operation_model, params, request_context, *more, **named
             )
             self._choose_credentials(client, request_context, Credentials)
+            if sys._getframe(1).f_globals.get("__name__") == "pynamodb.connection.base":
+                self._bypassed[id(client._endpoint.http_session)] = client._endpoint
+                # botocore adds this header, which ties a request to its origin and to its retries.
+                resolved[1][INVOCATION_ID] = secrets.token_hex(16)
             return resolved
 
         def send_request(endpoint: Any, request: Any) -> Any:
@@ -103,6 +113,11 @@ class Redirect:
             complete(self._before_send(endpoint, request, blocks=True))
             return self._connections_of(endpoint).send(request)
 
+        def send_on(connections: Any, request: Any) -> Any:
+            endpoint = self._bypassed.get(id(connections))
+            return send_directly(connections, request) if endpoint is None else send_request(endpoint, request)
+
+        self._patches.setattr(URLLib3Session, "send", send_on)
         self._patches.setattr(Endpoint, "_send", send_request)
         self._patches.setattr(BaseClient, "_resolve_endpoint_ruleset", resolve_endpoint)
         self._patches.setattr(Session, "create_client", create_client)

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from .addresses import NOWHERE, Addresses
 from .callers import Callers
-from .clients import Clients
+from .clients import Clients, require_botocore
 from .cluster import Cluster
 from .control import Control
 from .environment import DEFAULT_SESSION
@@ -125,6 +125,7 @@ class SharedCluster:
         """Redirect the clients of this process. `on_request` gets each request's region, and can refuse it."""
         if not self._clients.has_botocore:
             return None
+        require_botocore((1, 29))
         from .redirect import Redirect
 
         def knows_key(access_key: str, token: str) -> bool:

@@ -11,21 +11,22 @@ import shlex
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 import pytest
-from _pytest.main import pytest_runtestloop as run_suite
 
+from ..clients import require_botocore
 from ..errors import InvalidUsage
 from ..hooks import add_last_requests
 from ..lifecycle import Lifecycle
 from ..options import read_ini
 from ..races.race import CALL_S_MAX
 from .injections import Injection
+from .internals import forget_output, hiding_reports, require_internals, run_suite, tear_down
 from .planning import time_limits_s
 from .progress import Heartbeat
 from .recording import Recording, time_limit
@@ -33,16 +34,11 @@ from .replays import problem_of_replay
 from .report import ACCEPTED_FILE, Report, read_accepted, require_writable
 from .runs import Run
 from .suite import Suite
+from .unwatched import Unwatched
 from .watching import Watcher
 
 # freezegun replaces this function in every module, but not inside a partial.
 _monotonic: Final = partial(time.monotonic)
-_REPORTING_HOOKS: Final = frozenset(
-    (
-        *("pytest_runtest_logstart", "pytest_runtest_logreport", "pytest_runtest_logfinish"),
-        *("pytest_exception_interact", "pytest_warning_recorded"),
-    )
-)
 # Options with a value that a replay command leaves out.
 _NOT_REPLAYED: Final = ("--trizone-budget", "--trizone-json", "--trizone-junit", "--junitxml", "--junit-xml")
 
@@ -59,6 +55,12 @@ class _Recorder:
         self._limit_s = self._setup_s = 0.0
         self._call_limit_s = CALL_S_MAX
 
+    def pytest_collection_finish(self) -> None:
+        self._watcher.patch_libraries()
+
+    def _watches(self, item: pytest.Item) -> bool:
+        return bool(item.config.getini("trizone_watching"))
+
     def pytest_unconfigure(self) -> None:
         self._watcher.close()
 
@@ -68,7 +70,7 @@ class _Recorder:
         self._recording = Recording(self._lifecycle, self._watcher, self._injection, self._call_limit_s)
 
         def start() -> None:
-            self._recording.start()
+            self._recording.start(is_watching=self._watches(item))
             timer.enter_context(time_limit(self._limit_s))
 
         # The time limit does not cover the reset and the fixtures of wider scopes.
@@ -84,6 +86,8 @@ class _Recorder:
             self._setup_s = report.duration
         if not report.passed and report.when != "teardown":
             self._recording.fail(call.excinfo.value if call.excinfo else None, report.longreprtext)
+            if report.failed:
+                self._failed()
         # A subtest reports from within its test.
         if (report.when == "call" and not self._is_in_call) or (report.when == "setup" and not report.passed):
             self._recording.stop()
@@ -96,6 +100,9 @@ class _Recorder:
         with time_limit(self._limit_s):
             yield
         self._is_in_call = False
+
+    def _failed(self) -> None:
+        """Runs before pytest reports that a test or one of its subtests has failed."""
 
     def _ended(self, item: pytest.Item, report: pytest.TestReport) -> None:
         raise NotImplementedError
@@ -142,70 +149,94 @@ class Explorer(_Recorder):
         self._suite = Suite(self._report, self)
         # The tests that can be explored, and the seconds that each has taken.
         self._tests: dict[str, tuple[pytest.Item, float]] = {}
-        self._is_exploring = False
+        # The run without faults of each test that was not skipped, and the seconds that its call has taken
+        self._first_runs: dict[str, tuple[Run, float]] = {}
+        self._unwatched = Unwatched(self._report, partial(self.rerun, injection=None))
+        self._hiding = ExitStack()
+        self._is_retrying = self._is_exploring = False
+
+    def _watches(self, item: pytest.Item) -> bool:
+        return super()._watches(item) and item.nodeid not in self._unwatched.tests
+
+    @pytest.hookimpl(hookwrapper=True, tryfirst=True)
+    def pytest_runtest_protocol(self, item: pytest.Item, nextitem: pytest.Item | None) -> Iterator[None]:
+        """Run a test again without watching, if that may be why it has failed. Only this run is reported."""
+        with self._hiding:
+            outcome: Any = yield
+        is_retrying, self._is_retrying = self._is_retrying, False
+        if is_retrying and outcome.excinfo is None:
+            self._unwatched.tests.add(item.nodeid)
+            forget_output(item)
+            item.ihook.pytest_runtest_protocol(item=item, nextitem=nextitem)
+
+    def _failed(self) -> None:
+        if self._watcher.has_watched and not (self._is_exploring or self._is_retrying):
+            self._is_retrying = True
+            self._hiding.enter_context(hiding_reports(self._config))
 
     def _ended(self, item: pytest.Item, report: pytest.TestReport) -> None:
         if self._is_exploring or report.skipped:
             return
-        run = self._recording.run
+        run = replace(self._recording.run, allows_repeats=_allows_repeats(item))
         if not isinstance(item, pytest.Function):
             run = replace(run, obstacle=run.obstacle or "tests that are not functions or methods")
-        if run.failure or run.obstacle:
-            self._report.leave_out("tests that fail without a fault" if run.failure else run.obstacle)
-        else:
+        if not (run.failure or run.obstacle):
             self._tests[item.nodeid] = item, self._setup_s + report.duration
-        self._suite.record(item.nodeid, replace(run, allows_repeats=_allows_repeats(item)), report.duration)
+        # A test that fails either way gets more advice from its watched run.
+        if not (run.failure and item.nodeid in self._first_runs):
+            self._first_runs[item.nodeid] = run, report.duration
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtestloop(self, session: pytest.Session) -> bool:
-        run_suite(session)
+        require_internals(session)
+        try:
+            run_suite(session)
+        except BaseException:
+            self._record(has_time=lambda: False)
+            raise
         options = self._config.option
         if options.collectonly or getattr(options, "setuponly", False):
             return True
         self._is_exploring = True
         started_s, budget_s = _monotonic(), options.trizone_budget
+
+        def has_time() -> bool:
+            return budget_s is None or _monotonic() - started_s < budget_s
+
         try:
-            with self._hiding_reports(), self._showing_progress() as show:
-                self._suite.explore(lambda: budget_s is None or _monotonic() - started_s < budget_s, show)
-                self._tear_down(session, None)
+            with hiding_reports(self._config), self._showing_progress() as show:
+                self._record(has_time)
+                self._suite.explore(has_time, show)
+                for item in session.items[:1]:
+                    self._tear_down(item, None)
         finally:
             self._report.seconds = round(_monotonic() - started_s, 3)
         # If no test was collected, pytest has an exit status of its own.
         session.testsfailed += self._report.failures if session.testscollected else 0
         return True
 
+    def _record(self, has_time: Callable[[], bool]) -> None:
+        for test in list(self._first_runs):
+            run, duration_s = self._first_runs.pop(test)
+            if run.failure or run.obstacle:
+                self._report.leave_out("tests that fail without a fault" if run.failure else run.obstacle)
+            elif has_time():
+                run = self._unwatched.faithful_run(test, run)
+            self._suite.record(test, run, duration_s)
+
     def rerun(self, test: str, injection: Injection | None) -> Run:
-        item: Any = self._tests[test][0]
-        self._tear_down(item.session, item)
+        item = self._tests[test][0]
+        self._tear_down(item, item)
         self._injection = injection
         self._limit_s, self._call_limit_s = time_limits_s(injection, self._tests[test][1])
-        item._report_sections.clear()
+        forget_output(item)
         # With its parent as the next item, pytest keeps the fixtures of wider scopes.
         self._config.hook.pytest_runtest_protocol(item=item, nextitem=item.parent)
         return self._recording.run
 
-    def _tear_down(self, session: Any, following: pytest.Item | None) -> None:
-        """Tear down the scopes that `following` is not in. Errors are ignored, because the first run reported them."""
-        capture: Any = self._config.pluginmanager.get_plugin("capturemanager")
-        item = next(iter(self._tests.values()), (None,))[0]
-        captured = capture.item_capture("teardown", item) if capture and item else nullcontext()
-        with captured, suppress(Exception, pytest.fail.Exception, pytest.skip.Exception):
-            session._setupstate.teardown_exact(following)
+    def _tear_down(self, item: pytest.Item, following: pytest.Item | None) -> None:
+        tear_down(item, following)
         self._lifecycle.end_test()
-
-    @contextmanager
-    def _hiding_reports(self) -> Iterator[None]:
-        """Suppress the reporting hooks by patching pluggy, which has no public way to skip a hook."""
-        manager: Any = self._config.pluginmanager
-        execute = manager._inner_hookexec
-
-        def execute_others(hook: Any, *more: Any) -> Any:
-            # pluggy 0.13 passes the hook instead of its name.
-            return [] if getattr(hook, "name", hook) in _REPORTING_HOOKS else execute(hook, *more)
-
-        with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(manager, "_inner_hookexec", execute_others)
-            yield
 
     def replay_command(self, test: str, injection: Injection) -> str:
         """Return the command that replays a fault. It keeps this run's options, which can affect the code tested."""
@@ -220,6 +251,7 @@ class Explorer(_Recorder):
                 words.pop()
             elif word.partition("=")[0] not in (*_NOT_REPLAYED, "--trizone-explore", "--"):
                 options.append(word)
+        options += ["-o", "trizone_watching=false"] * (test in self._unwatched.tests)
         # Only `python -m pytest` puts the working directory on the import path.
         program = ["python", "-m", "pytest"] if Path(sys.argv[0]).name == "__main__.py" else ["pytest"]
         path = os.path.relpath(self._tests[test][0].path, self._config.invocation_params.dir)
@@ -276,8 +308,10 @@ def hooks_for(config: pytest.Config, lifecycle: Lifecycle) -> Replay | Explorer:
     token, budget_s = config.option.trizone_replay, config.option.trizone_budget
     if budget_s is not None and not budget_s > 0:
         raise pytest.UsageError("--trizone-budget must be a positive number of seconds")
-    read_ini(config, "trizone_repeats", pytest.UsageError)
+    for name in ("trizone_repeats", "trizone_watching"):
+        read_ini(config, name, pytest.UsageError)
     try:
+        require_botocore((1, 33, 2))
         return Explorer(config, lifecycle) if token is None else Replay(lifecycle, Injection.parse(token))
     except ValueError as error:
         raise pytest.UsageError(f"--trizone-replay: {error}") from None

@@ -42,12 +42,12 @@ class Recording:
             self._repeater = Repeater(lifecycle, injection, call_limit_s)
         self.run = Run((), obstacle="tests that do not use the cluster")
 
-    def start(self) -> None:
+    def start(self, *, is_watching: bool) -> None:
         """Start recording, after the reset and before the function-scoped fixtures. Raises TrizoneError."""
         self._window, self._lifecycle.callers.origins = Window(self._lifecycle.shared.call, self._injection), {}
         self._lifecycle.callers.before_request = self._repeater.before_request if self._repeater else None
         self._lifecycle.callers.is_in_setup = True
-        self._watcher.start(self._injection)
+        self._watcher.start(self._injection, is_watching=is_watching)
 
     def begin_call(self) -> None:
         """Call it after the fixtures have been set up."""

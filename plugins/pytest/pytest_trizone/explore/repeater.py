@@ -10,17 +10,18 @@ import asyncio
 import inspect
 import sys
 import threading
+from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
 from types import FrameType
 from typing import Any
 
-from ..callers import Call, function_name
+from ..callers import HTTP_REQUEST, Call, HttpRequest, function_name
 from ..errors import TrizoneError
 from ..lifecycle import Lifecycle
 from ..races.experiment import Experiment
-from ..races.stepping import wait_for_any
+from ..races.stepping import complete, wait_for_any
 from ..races.tables import Tables
 from .calls import arguments_at_entry, copy_of_call
 from .findings import Finding
@@ -86,17 +87,36 @@ class Repeater:
         return self._lifecycle.shared.lasting.client_for(region=region)
 
     async def _repeat(self, call: Call, *, blocks: bool) -> None:
+        callers = self._lifecycle.callers
+        entry = next(entry for entry, other in [*callers.calls.items()] if other == call)
+        if not isinstance(entry, HttpRequest):
+            is_async = bool(entry.f_code.co_flags & (inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR))
+            copy = partial(copy_of_call, entry, callers.is_own_class, self._arguments.get(entry, {}))
+            await self._do_experiments(call, copy, None, blocks=blocks or not is_async)
+        elif resend := entry.resend:
+            # If the server's event loop awaits this thread, the repeats run in it, as clients may be bound to it.
+            loop = entry.loop if HTTP_REQUEST.get() is entry and asyncio._get_running_loop() is None else None
+            experiments = self._do_experiments(call, lambda: resend, loop, blocks=blocks)
+            # The repeats must not see what the original request has stored in context variables, such as Flask's `g`.
+            if blocks:
+                entry.context.run(complete, experiments)
+            else:
+                await entry.context.run(asyncio.ensure_future, experiments)
+
+    async def _do_experiments(
+        self,
+        call: Call,
+        copy: Callable[[], Callable[[], object]],
+        loop: asyncio.AbstractEventLoop | None,
+        *,
+        blocks: bool,
+    ) -> None:
         shared, callers = self._lifecycle.shared, self._lifecycle.callers
-        frame = next(frame for frame, other in [*callers.calls.items()] if other == call)
-        is_async = bool(frame.f_code.co_flags & (inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR))
         self._experiment = Experiment(
-            shared.call,
-            self._client_for,
-            blocks=blocks or not is_async,
-            limit_s=self._limit_s,
-            reads_consistently=True,
+            shared.call, self._client_for, blocks=blocks, limit_s=self._limit_s, reads_consistently=True, loop=loop
         )
-        copy = partial(copy_of_call, frame, callers.is_own_class, self._arguments.get(frame, {}))
         run = Run((), origins={} if callers.origins is None else callers.origins)
         repetition = Repetition(self._experiment, self._injection, copy, run, self._before_rival)
         self.findings, self.obstacle = await repetition.results()
+        if self._experiment.has_blocked_loop and not (blocks or self.findings):
+            self.obstacle = f"calls of {run.name_of(call)}, which cannot be paused while boto3 blocks its event loop"

@@ -40,5 +40,11 @@ def examine_result(response: dict[str, Any], operation: str, uses: set[Use], val
         uses.add(Use.DROPPED_REST)
 
 
+def examine_http_response(response: dict[str, Any], operation: str, uses: set[Use], result: dict[str, Any]) -> None:
+    """As `examine_result`. A page token may be in a header, but only the body tells which writes are missing."""
+    is_plain_write = operation == "BatchWriteItem" and result["statusCode"] in (200, 201, 204)
+    examine_result(response, operation, uses, result["body"] if is_plain_write else result)
+
+
 def _values(outcome: Outcome, *types: str) -> set[str]:
     return {text for path, text in outcome.parts.items() if outcome.parts.get((*path, "")) in types}

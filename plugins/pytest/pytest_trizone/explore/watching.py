@@ -1,7 +1,7 @@
-"""Observes what the application does with the responses of botocore and aiobotocore.
+"""Observes what the application does with the responses of botocore, aiobotocore and PynamoDB 5.
 
 Invariant: unless a rerun asks for a probe, a watched response has the same content as the original, and behaves as it
-does. Its copies are plain dictionaries and lists.
+does. Only `type()` tells them apart. Its copies are plain dictionaries and lists.
 """
 
 from __future__ import annotations
@@ -22,8 +22,9 @@ from ..clients import installed
 from ..races.outcomes import Outcome
 from ..races.stepping import CURRENT
 from ..races.tables import IS_INTERNAL
+from .http_requests import HttpRecorder
 from .injections import AS_FAILED_CONDITION, EMPTY_PAGE, Injection
-from .results import RESTS, examine_result
+from .results import RESTS, examine_http_response, examine_result
 
 _MEMBERS: Final = {"Items": Use.TOOK_ITEMS, "Count": Use.COUNTED_ITEMS, "Attributes": Use.READ_ATTRIBUTES}
 _COPYING: Final = ("__iter__", "keys", "items", "values", "copy", "__or__", "__eq__")
@@ -65,7 +66,7 @@ def _watching_type(base: Any, methods: tuple[str, ...]) -> Any:
         return base, (base.copy(self),)
 
     members = {"__slots__": ("on_call",), "__reduce_ex__": reduce, **{name: reporting(name) for name in methods}}
-    return type(base.__name__, (base,), members)
+    return type(base.__name__, (base,), {**members, "__class__": property(lambda _: base)})
 
 
 _TYPES: Final[dict[type, Any]] = {
@@ -91,6 +92,8 @@ class Watcher:
         self._callers = callers
         self._injection: Injection | None = None
         self._pages = 0
+        self._is_watching = self._has_watched = False
+        self._http = HttpRecorder(callers)
         self._awaited: FrameType | None = None
         self._patches = pytest.MonkeyPatch()
         call_mock = CallableMixin.__call__
@@ -105,13 +108,34 @@ class Watcher:
         if module := installed("aiobotocore.client"):
             self._patch_async(module.AioBaseClient)
 
+    def patch_libraries(self) -> None:
+        """Call it after the collection, when the project has set up its import path."""
+        self._http.install(self._patches)
+        connection_type: Any = getattr(installed("pynamodb.connection.base"), "Connection", None)
+        # PynamoDB 6 leaves this to botocore.
+        if hasattr(connection_type, "_create_prepared_request"):
+            self._patch(connection_type)
+
     def close(self) -> None:
         self._patches.undo()
 
-    def start(self, injection: Injection | None) -> None:
+    def start(self, injection: Injection | None, *, is_watching: bool = True) -> None:
+        """Without `is_watching`, responses are left as they are, and HTTP requests are not recorded."""
         self._injection, self._pages = injection, 0
+        self._is_watching = self._http.is_on = is_watching
+        self._has_watched = self._http.has_recorded = False
+        self._http.kept_method = injection.operation if injection and injection.repeats_call else ""
+
+    @property
+    def has_watched(self) -> bool:
+        """Whether the running test has got a watched response, or has sent an HTTP request that was recorded."""
+        return self._is_watching and (self._has_watched or self._http.has_recorded)
 
     def stop(self) -> None:
+        self._is_watching = self._http.is_on = False
+        self._stop_awaiting()
+
+    def _stop_awaiting(self) -> None:
         if self._awaited is not None:
             self._awaited = None
             sys.setprofile(None)
@@ -119,10 +143,10 @@ class Watcher:
     def _patch(self, client_type: Any) -> None:
         send = client_type._make_api_call
 
-        def make_api_call(client: Any, operation_name: str, api_params: Any) -> Any:
+        def make_api_call(client: Any, operation_name: str, api_params: Any, *more: Any, **named: Any) -> Any:
             __tracebackhide__ = True
             with self._sending(client, api_params) as uses:
-                response = send(client, operation_name, api_params)
+                response = send(client, operation_name, api_params, *more, **named)
             return response if uses is None else self._watch(response, operation_name, api_params.get("Limit"), uses)
 
         self._patches.setattr(client_type, "_make_api_call", make_api_call)
@@ -141,11 +165,12 @@ class Watcher:
     @contextmanager
     def _sending(self, client: Any, parameters: object) -> Iterator[set[Use] | None]:
         """Yield the set for the uses of the response, or None if the response is not to be watched."""
-        is_dynamodb = client.meta.service_model.service_name == "dynamodb"
+        # PynamoDB's connection has no `meta`.
+        is_dynamodb = not hasattr(client, "meta") or client.meta.service_model.service_name == "dynamodb"
         if not is_dynamodb:
             _note_outgoing(parameters)
         is_watched = is_dynamodb and self._callers.origins is not None and not (IS_INTERNAL.get() or CURRENT.get())
-        token = USES.set(set() if is_watched else None)
+        token = USES.set(set() if is_watched and self._is_watching else None)
         try:
             yield USES.get()
         except Exception as error:
@@ -158,6 +183,7 @@ class Watcher:
     def _watch(self, response: Any, operation: str, limit: int | None, uses: set[Use]) -> Any:
         if type(response) is not dict or (operation not in RESTS and operation != "UpdateItem"):
             return response
+        self._has_watched = True
         rest, probe = RESTS.get(operation, ""), self._injection
         if probe and (probe.kind, probe.operation) == (EMPTY_PAGE, operation):
             self._pages += 1
@@ -187,7 +213,10 @@ class Watcher:
                 uses.add(Use.PASSED_ON)
 
         if call is not None and response.get(rest) and probe and probe.kind in ("short-page", "unprocessed"):
-            self._await_result(call, partial(examine_result, dict(response), operation, uses))
+            if request := self._callers.running_request():
+                request.on_response.append(partial(examine_http_response, dict(response), operation, uses))
+            else:
+                self._await_result(call, partial(examine_result, dict(response), operation, uses))
             if rest == "LastEvaluatedKey":
                 response[rest] = _watched(response[rest], on_token)
         if "Items" in response:
@@ -201,7 +230,7 @@ class Watcher:
             if self._awaited is not call:
                 sys.setprofile(None)
             elif frame is call and event == "return" and instruction_of(frame, frame.f_lasti).startswith("RETURN_"):
-                self.stop()
+                self._stop_awaiting()
                 on_result(value)
 
         if sys.getprofile() is None:
@@ -221,10 +250,12 @@ def _note_outgoing(arguments: object) -> None:
 def _turn_into_failed_condition(error: Any) -> None:
     """Change the error of a transaction that had a conflict into that of one whose condition has failed."""
     response = getattr(error, "response", None) or {}
-    for reason in response.get("CancellationReasons", ()):
-        if reason["Code"] == "TransactionConflict":
-            reason |= {"Code": "ConditionalCheckFailed", "Message": "The conditional request failed"}
+    # PynamoDB 5 has objects in place of the reasons in the response.
+    for reason in response.get("CancellationReasons") or filter(None, getattr(error, "cancellation_reasons", ())):
+        members, names = (reason, ("Code", "Message")) if type(reason) is dict else (vars(reason), ("code", "message"))
+        if members[names[0]] == "TransactionConflict":
+            members.update(zip(names, ("ConditionalCheckFailed", "The conditional request failed"), strict=True))
             text = response["Error"]["Message"] = response["Error"]["Message"].replace(
-                "TransactionConflict", reason["Code"]
+                "TransactionConflict", "ConditionalCheckFailed"
             )
             error.args = (text,)

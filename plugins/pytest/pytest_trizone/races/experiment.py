@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 import math
 import os
@@ -42,13 +43,19 @@ class Experiment:
         blocks: bool,
         limit_s: float,
         reads_consistently: bool = False,
+        loop: asyncio.AbstractEventLoop | None = None,
     ) -> None:
         """`control` calls the control API. `blocks` selects threads instead of tasks. `limit_s` limits each call.
 
         A read waits until the replicas have caught up. With `reads_consistently`, reads of a table are made strongly
         consistent instead, which is faster, but would defeat a test's own `stale_reads`.
+
+        With `loop`, the event loop of another thread, calls run there until one of them blocks it.
         """
         self.blocks = blocks
+        # As in SteppedCall, for any call so far
+        self.has_blocked_loop = False
+        self._loop = loop
         self.calls: list[SteppedCall] = []
         self._hanging: list[SteppedCall] = []
         self.control = control
@@ -72,7 +79,8 @@ class Experiment:
             self._cursor = self._cursor or self.control("requests", last=0)["cursor"]
             self._patches.callback(setattr, ThreadPoolExecutor, "submit", ThreadPoolExecutor.submit)
             ThreadPoolExecutor.submit = carrying_call(ThreadPoolExecutor.submit)  # type: ignore[method-assign]
-        self.calls.append(SteppedCall(function, self._adjust, partial(self._on_request, len(self.calls))))
+        loop = None if self.has_blocked_loop else self._loop
+        self.calls.append(SteppedCall(function, self._adjust, partial(self._on_request, len(self.calls)), loop))
         self._state = None
         return self.calls[-1]
 
@@ -96,6 +104,7 @@ class Experiment:
             await wait_for_any([call.ended], self._limit_s, blocks=self.blocks)
             if not call.ended.done():
                 raise InvalidUsage("a call did not end within its time limit")
+            self.has_blocked_loop |= call.has_blocked_loop
         if self._failure is not None:
             raise self._failure
         self._state = self._read_state()
@@ -109,7 +118,7 @@ class Experiment:
         for call in self.calls:
             call.stop()
             if call.task is not None:
-                call.task.cancel()
+                call.task.get_loop().call_soon_threadsafe(call.task.cancel)
             elif not call.ended.done():
                 self._hanging.append(call)
         self._patches.close()

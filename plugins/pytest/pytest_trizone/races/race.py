@@ -58,10 +58,10 @@ async def _run_serially(
     experiment.reset()
     traces = []
     for function in (functions[first], functions[1 - first]):
-        call = experiment.start(function)
+        experiment.start(function)
         traces.append(await experiment.finish())
         # An async function that uses boto3 can only be paused if it has a thread to itself.
-        experiment.blocks |= call.has_blocked_loop
+        experiment.blocks |= experiment.has_blocked_loop
     return traces[0], traces[1]
 
 

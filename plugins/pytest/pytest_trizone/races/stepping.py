@@ -82,9 +82,10 @@ class SteppedCall:
         function: Callable[[], object],
         on_parameters: Callable[[str, dict[str, Any]], None],
         on_request: Callable[[str, Any], None],
+        loop: asyncio.AbstractEventLoop | None = None,
     ) -> None:
         """`on_parameters` gets each operation's name and parameters, and may change them. `on_request` gets the
-        region and the request just before it is sent.
+        region and the request just before it is sent. `loop` is the event loop of another thread, in which to run.
         """
         self.on_parameters = on_parameters
         self.ended: Future[Outcome] = Future()
@@ -95,6 +96,8 @@ class SteppedCall:
         self.outgoing: list[Outcome] = []
         self._function = function
         self._on_request = on_request
+        self._loop = loop
+        self._has_started = False
         self._thread: threading.Thread | None = None
         self._lock = threading.Lock()
         self._allowed: float = 0
@@ -105,15 +108,18 @@ class SteppedCall:
     async def advance(self, requests: float = math.inf, *, timeout_s: float, blocks: bool) -> None:
         """Allow more requests, and wait until the call wants to send another one, ends, or takes `timeout_s`.
 
-        The first use starts the call: in a thread if `blocks`, and otherwise as a task of the running event loop.
+        The first use starts the call. Unless it has a loop, it gets a thread if `blocks`, and otherwise a task.
         """
         self._resume(requests)
-        if self._thread is None and self.task is None:
-            if blocks:
+        if not self._has_started:
+            self._has_started = True
+            if self._loop is not None:
+                self._loop.call_soon_threadsafe(self._start_task)
+            elif blocks:
                 self._thread = threading.Thread(target=copy_context().run, args=(self._run_in_thread,), daemon=True)
                 self._thread.start()
             else:
-                self.task = asyncio.ensure_future(self._run_in_task())
+                self._start_task()
         await wait_for_any([self._paused, self.ended], timeout_s, blocks=blocks)
 
     def stop(self) -> None:
@@ -167,16 +173,23 @@ class SteppedCall:
             is_async = inspect.isawaitable(result) or inspect.isasyncgen(result)
             outcome = Outcome.of(asyncio.run(_finish(result)) if is_async else complete(_finish(result)))
         except BaseException as error:
-            outcome = Outcome.of(error)
+            outcome = self._outcome_of(error)
         self.ended.set_result(outcome)
+
+    def _start_task(self) -> None:
+        self.task = asyncio.ensure_future(self._run_in_task())
 
     async def _run_in_task(self) -> None:
         CURRENT.set(self)
         try:
             outcome = Outcome.of(await _finish(self._function()))
         except BaseException as error:
-            outcome = Outcome.of(error)
+            outcome = self._outcome_of(error)
         self.ended.set_result(outcome)
+
+    def _outcome_of(self, error: BaseException) -> Outcome:
+        # A framework may have put Stopped into an exception group.
+        return Outcome.of(Stopped() if self._is_stopped else error)
 
 
 def _padded(function: Callable[[], object], frames: int) -> object:
