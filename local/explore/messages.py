@@ -45,7 +45,8 @@ def origin_of(message: Json, test_file: str, head_of: Callable[[str], str], resu
     inner, http_request = [line for line in lines if line not in in_tests], context.get("httpRequest", "")
     # Test code in the middle of a call is a mock, which acts for the test. In a server, it is middleware.
     is_mocked = not http_request and lines[: len(inner)] != inner
-    is_application = not lines or (lines[0] in inner and not is_mocked)
+    # A library's own hook, such as that of jest-dynalite, has neither a line nor a call.
+    is_application = lines[0] in inner and not is_mocked if lines else bool(context or not message.get("isSetup"))
     source: Source = "application" if is_application else "helper" if lines[1:] else "test"
     if context and (is_application or http_request):
         step = step_of(context)

@@ -30,8 +30,7 @@ _NOT_REPEATABLE: Final = (
     "repeats of writes that were not traced to an HTTP request, or to a call that returns a promise"
 )
 _NOT_WATCHED: Final = (
-    "repeats of functions and the use of responses, in tests that fail while exploration watches them, as when a "
-    "response or a function is sent to another thread"
+    "repeats of functions and the use of responses, in tests that passed only when they were not watched"
 )
 # The start of a replay token for such a test
 UNWATCHED: Final = "unwatched:"

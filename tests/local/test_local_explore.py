@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 from pytest_trizone.callers import Call, Use
 from pytest_trizone.explore.findings import Problem, Verdict
+from pytest_trizone.explore.planning import calls_in
 from pytest_trizone.explore.report import OUT_OF_TIME, Report
 from pytest_trizone.explore.runs import Failure, Run
 from pytest_trizone.explore.verdicts import judge, logged_findings
@@ -200,6 +201,14 @@ def test_function_around_a_line_of_typescript_is_found(tmp_path, number, head):
 def test_request_is_traced_to_the_test_or_helper_that_sent_it():
     assert origin("checks.ts:3 in t").source == "test"
     assert origin("test-utils.ts:1 in f", "checks.ts:3 in t").source == "helper"
+    assert (origin(isSetup=True).source, origin().source) == ("test", "application")
+
+
+def test_call_after_the_hook_of_a_library_is_repeated():
+    call = {"name": "save", "number": 1, "isRepeatable": True}
+    origins = {"hook": origin(isSetup=True), "call": origin("db.ts:4 in save", call=call)}
+    run = Run([Request(invocation_id=name, is_write=True, outcome="ok") for name in origins], origins=origins)
+    assert [(call, obstacle) for call, _, obstacle in calls_in(run)] == [(Call("save", 1), "")]
 
 
 def test_test_code_inside_a_call_is_a_mock_unless_it_is_middleware():

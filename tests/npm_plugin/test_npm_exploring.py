@@ -4,6 +4,7 @@ import json
 import re
 import shlex
 import shutil
+import socket
 import subprocess
 from pathlib import Path
 
@@ -94,6 +95,8 @@ def test_explore_finds_bugs_in_jest_and_vitest_suites_and_lists_the_tests_it_ski
         "crash PutItem ::ship": ("finding", "explored/shop.ts:54", "ships once"),
         "short-page Scan ::countAll": ("accepted", "explored/shop.ts:40", "counts the orders"),
     }
+    # ts-jest compiles `async` for an older target, with helpers in each file.
+    assert [row["callers"] for row in results] == [[]] * len(results)
     assert found["lost-response PutItem ::register"]["symptom"] == "ended its process"
     assert report["left_out"] == {
         "tests that inject faults by themselves": 1,
@@ -162,7 +165,7 @@ def test_verdicts_follow_what_the_code_does_with_responses_errors_and_mocks(proj
         ("advice", "failed-own-condition", "old data > middleware guards a request"),
         ("finding", "not-resent", "unprocessed items are logged"),
     }
-    assert [count for what, count in report["left_out"].items() if "while exploration watches" in what] == [1]
+    assert [count for what, count in report["left_out"].items() if "were not watched" in what] == [1]
     assert "call:    PUT /like\n" in ended.stdout
     for problem, test in [("applied-twice", "a response is serialized"), ("half-done", "middleware guards a request")]:
         finding = found["finding", problem, f"old data > {test}"]
@@ -172,7 +175,10 @@ def test_verdicts_follow_what_the_code_does_with_responses_errors_and_mocks(proj
 
 def test_explore_names_a_test_environment_that_replaces_that_of_the_preset(project):
     config = {"preset": "trizone-test/jest-dynamodb", "testEnvironment": "node", "testRegex": "presets/dynamodb"}
-    ended = run(project, ["trizone", "explore", "--", *COMMANDS["jest-commonjs"], f"--config={json.dumps(config)}"])
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    command = [*COMMANDS["jest-commonjs"], f"--config={json.dumps(config)}"]
+    ended = run(project, ["trizone", "explore", "--", *command], PORT=str(port))
     assert ended.returncode == 1
     assert ["remove testEnvironment" in line for line in ended.stderr.splitlines()[1:]] == [False, True]
 
@@ -188,6 +194,38 @@ def test_explore_names_a_runner_whose_private_members_have_changed(project):
     ended = run(project, ["trizone", "explore", "--", *COMMANDS["jest-commonjs"], "--env=./changed.cjs", "first"])
     _, cause, remedy = ended.stderr.splitlines()
     assert (ended.returncode, "jest has changed a private member" in cause, "as tested" in remedy) == (1, True, True)
+
+
+def test_marks_in_test_code_change_neither_its_result_nor_its_lines(project):
+    (project.path / "odd.cjs").write_text(
+        """const seen = []
+        const note = (value) => (seen.push(value), value)
+        const box = { n: 1, get add() { note("get"); return function (m) { return this.n + m } }, none: null }
+        class Base { who() { return "base" } }
+        class Derived extends Base { #own() { return "own" } who() { return super.who() + this.#own() } }
+        note(box.add(note(2)))
+        note((box.add)(3))
+        note((note("left"), box).add(4))
+        note((0, function () { return this === box })())
+        note(box["add"](5) + box.none?.a.b() + box.add?.(6) + box.missing?.())
+        note(new Derived().who() + (() => () => "curried")()() + String.raw`a${1}`.trim() + eval("box.n"))
+        note([1, 2].map((n) => n * 2).join`-`.length + 5..toFixed(1))
+        try { box.missing() } catch (error) { note(error.name + error.stack.match(/odd.cjs:(\\d+)/)[1]) }
+        JSON.stringify(seen)"""
+    )
+    plain, marked, calls = project.evaluate(
+        f"""const vm = require("vm"), code = require("fs").readFileSync("odd.cjs", "utf8");
+        const {{ HOOK, instrument }} = require("{ROOT}/local/explore/node/instrumenting.js");
+        const names = new Set(), onCall = ({{ name }}, start) => (names.add(name), start());
+        const hook = require("{ROOT}/local/explore/node/calls.js").hookFor(() => true, onCall);
+        for (const one of [code, instrument(code)]) {{
+          console.log(vm.runInNewContext(one, {{ [Symbol.for(HOOK)]: hook }}, "odd.cjs"));
+        }}
+        console.log([...names].join());"""
+    ).splitlines()
+    assert (marked, len(json.loads(plain))) == (plain, 15)
+    # The others are built in, or are test code because they have marks themselves.
+    assert calls == "who"
 
 
 def test_explore_command_reruns_a_nodejs_script_with_faults_and_reports_its_error(project):

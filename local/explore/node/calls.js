@@ -46,7 +46,7 @@ class Call {
   }
 
   get isUnfinished() {
-    return this.#hasEnded && !this.isOver;
+    return !this.isOver && (this.#hasEnded || this.#requests > 0);
   }
 
   run(work) {

@@ -12,7 +12,7 @@ const { Exchange } = require("./exchanges.js");
 const { HOOK, instrument, interceptCompilers } = require("./instrumenting.js");
 const { forgetMocks } = require("./outgoing.js");
 const { watchServers } = require("./serving.js");
-const { keepTraces, linesIn, ownPath } = require("./stacks.js");
+const { keepTraces, linesIn, noteHelpers, ownPath } = require("./stacks.js");
 const { allowCloning } = require("./watching.js");
 
 const settings = JSON.parse(String(process.env.TRIZONE_EXPLORER));
@@ -37,6 +37,7 @@ watchServers(onCall, (handle) => delivery.run(true, handle));
 keepTraces(() => Call.current && !isInSdk() && Call.current.traces++ < TRACES_MAX);
 interceptCompilers((code, filename) => {
   const file = ownPath(filename);
+  if (file) noteHelpers(file, code);
   const isTestCode = isTest(file) || filename === Reflect.get(globalThis, "__vitest_worker__")?.filepath;
   if (!settings.watches || !file || !isTestCode) return code;
   instrumented.add(file);

@@ -9,12 +9,32 @@ const FRAME = /^\s+at (?:async )?(?:[^/]+ \()?((?:file:\/\/)?\/.+):(\d+):\d+\)?$
 // Other names with dots are V8's guesses from the surrounding code.
 const NAME = /^(?:(?:module\.)?exports\.)?([^.]+)$/;
 const FRAMES_MAX = 50;
+// The functions with which TypeScript, esbuild, Babel and SWC run `async` code for older targets
+const HELPER =
+  /^(?:var|function) _*(?:awaiter|generator|async|asyncGeneratorStep|async_?[tT]o_?[gG]enerator|ts_generator|regenerator\w*)\b.*(?:\n[ \t}].*)*/gm;
+
+// By file: the first and the last line of each such function in the compiled code
+const helpers = new Map();
+
+// Keeps a compiler's helpers out of the stacks, where they would look like functions of the file.
+function noteHelpers(file, code) {
+  const lineAt = (offset) => code.slice(0, offset).split("\n").length;
+  helpers.set(
+    file,
+    [...code.matchAll(HELPER)].map((match) => [match.index, match.index + match[0].length].map(lineAt)),
+  );
+}
+
+function isOwn(site) {
+  const [file, line] = [ownPath(site.getFileName()), site.getLineNumber()];
+  return file && !helpers.get(file)?.some(([first, last]) => first <= line && line <= last);
+}
 
 // Returns the path from the project's root, or "" for a library or a part of Node.
 function ownPath(place) {
   const file = place?.startsWith("file:") ? fileURLToPath(place) : place;
-  const isOwn = file?.startsWith("/") && !file.includes("/node_modules/") && path.dirname(file) !== __dirname;
-  return isOwn ? path.relative(ROOT, file) : "";
+  const isInProject = file?.startsWith("/") && !file.includes("/node_modules/") && path.dirname(file) !== __dirname;
+  return isInProject ? path.relative(ROOT, file) : "";
 }
 
 // Runs a function with another value of a member of Error.
@@ -47,12 +67,12 @@ function linesIn(stack, names = []) {
 function describe(error) {
   const format = Error.prepareStackTrace ?? ((_, sites) => ["", ...sites].join("\n    at "));
   return read(error, (_, sites) => {
-    const own = sites.filter((site) => ownPath(site.getFileName()));
-    const names = sites.map((site) => site.getFunctionName());
+    const own = sites.filter(isOwn);
+    const names = own.map((site) => site.getFunctionName());
     return {
-      lines: own.length ? linesIn(format(error, sites), names) : [],
+      lines: own.length ? linesIn(format(error, own), names) : [],
       isDirect: own.some((site) => !site.isAsync()),
-      isPaginated: sites.some((site, at) => /^paginate[A-Z]/.test(names[at]) && !own.includes(site)),
+      isPaginated: sites.some((site) => /^paginate[A-Z]/.test(site.getFunctionName()) && !own.includes(site)),
     };
   });
 }
@@ -88,4 +108,4 @@ function currentStack() {
 // The innermost file of the project. This is much faster than `currentStack`.
 const callingFile = () => ownPath(read(capture(), (_, sites) => sites.map((site) => site.getFileName())).find(ownPath));
 
-module.exports = { callingFile, currentStack, keepTraces, linesIn, ownPath };
+module.exports = { callingFile, currentStack, keepTraces, linesIn, noteHelpers, ownPath };

@@ -191,7 +191,7 @@ def _is_guard(run: Run, earlier: Request, first: Request) -> bool:
     Only the project's own function would be repeated, without that protection.
     """
     line_of_test = (run.origin(first).step or ("",))[0].rpartition(" at ")[0]
-    return earlier.is_write and not run.is_application(earlier) and earlier.caller == line_of_test
+    return earlier.is_write and not run.is_application(earlier) and earlier.caller == line_of_test != ""
 
 
 class Plan:
