@@ -734,7 +734,7 @@ def recording_of(**response):
     """`response` overrides members of the request log that is fetched at the end of the test."""
     defaults = {"cursor": {"router": "a:1"}, "requests": [], "dropped": 0, "hidden": 0, "unreachable": {}}
     shared = SimpleNamespace(call=lambda _, last=None, **__: defaults if last == 0 else defaults | response)
-    shared.has_injected, watcher = False, SimpleNamespace(start=print, stop=print)
+    shared.has_injected, watcher = False, SimpleNamespace(start=lambda *_, **__: None, stop=print)
     recording = Recording(SimpleNamespace(shared=shared, callers=Callers(Path())), watcher, None)
     recording.start()
     return recording

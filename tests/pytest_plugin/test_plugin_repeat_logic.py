@@ -517,3 +517,15 @@ def test_freezegun_works_in_a_rerun():
     call = SteppedCall(lambda: traceback.extract_stack(limit=6), print, print)
     complete(call.advance(timeout_s=30, blocks=True))
     assert threading.__file__ not in [frame.filename for frame in call.ended.result().value]
+
+
+@pytest.mark.parametrize(("status", "is_reported"), [(200, True), (409, False)])
+def test_call_that_loses_a_race_may_respond_with_an_error_status(status, is_reported):
+    def adds_and_responds(store):
+        old = store.items["a"]["n"]
+        yield
+        has_lost = store.items["a"]["n"] != old
+        store.put("a", n=old + 1)
+        return {"statusCode": status if has_lost else 200}
+
+    assert (result_of("race", adds_and_responds) is not None) is is_reported

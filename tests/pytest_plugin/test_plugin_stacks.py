@@ -41,6 +41,32 @@ def test_passes_either_way():
 def test_fails_either_way():
     assert app.like_all()
 """
+UNREPEATABLE_APP = """
+import aioboto3, fastapi
+from shop_boto3 import like, table
+
+app, likes = fastapi.FastAPI(), []
+
+@app.post("/limited")
+def limited():
+    likes.append(1)
+    return like("a") if len(likes) <= 10 else fastapi.Response(status_code=429)
+
+@app.post("/mixed")
+async def mixed():
+    async with aioboto3.Session().client("dynamodb", region_name="us-east-1") as client:
+        await client.list_tables()
+    table.delete_item(Key={"id": "b"})
+"""
+UNREPEATABLE_TESTS = """
+import app, fastapi.testclient, pytest
+
+@pytest.mark.parametrize("path", ["/limited", "/mixed"])
+def test_post(path):
+    app.likes.clear()
+    app.table.put_item(Item={"id": "a", "amount": 1})
+    assert fastapi.testclient.TestClient(app.app).post(path).status_code == 200
+"""
 
 
 @pytest.fixture
@@ -59,6 +85,13 @@ def run(project, command, stacks=""):
     return ended
 
 
+def add_pinned_packages(project):
+    if not pinned_packages().exists():
+        pytest.skip("needs FastAPI, Django and PynamoDB 5: run `make test-programs`")
+    # Only a directory with this name holds libraries instead of the project's own code.
+    (project / "site-packages").symlink_to(pinned_packages())
+
+
 def marked_bugs(file):
     lines = enumerate(file.read_text().splitlines(), start=1)
     return [(f"{file.name}:{number}", match[1]) for number, line in lines if (match := re.search("# bug: (.+)", line))]
@@ -73,7 +106,7 @@ def marked_bugs(file):
             id="boto3 with Flask, and PynamoDB 6",
         ),
         pytest.param(
-            "shop_pynamodb+django shop_pynamodb_fixed+django shop_visits+django shop_boto3+uvicorn",
+            "shop_pynamodb+django shop_pynamodb_fixed+django shop_visits+django_async shop_boto3+uvicorn",
             True,
             id="PynamoDB 5 with Django, and a server in a thread",
         ),
@@ -85,12 +118,9 @@ def marked_bugs(file):
     ],
 )
 def test_each_stack_has_the_same_findings_and_none_in_fixed_or_guarded_code(project, stacks, is_pinned):
-    if is_pinned and not pinned_packages().exists():
-        pytest.skip("needs FastAPI, Django and PynamoDB 5: run `make test-programs`")
     if is_pinned:
-        # Only a directory with this name holds libraries instead of the project's own code.
-        (project / "site-packages").symlink_to(pinned_packages())
-    ended = run(project, f"{EXPLORE} -o 'pythonpath=. site-packages' --ignore site-packages", stacks)
+        add_pinned_packages(project)
+    ended = run(project, EXPLORE, stacks)
     report = json.loads((project / "found.json").read_text())
     findings = [result for result in report["results"] if result["verdict"] == "finding"]
     entries = dict(stack.split("+") for stack in stacks.split())
@@ -106,6 +136,15 @@ def test_each_stack_has_the_same_findings_and_none_in_fixed_or_guarded_code(proj
         assert finding["http_request"] == (None if entries[module] == "direct" else f"POST /{path}")
         assert any("(died)" in row for row in finding["requests"]) == (finding["kind"] == "crash")
     assert "(returned status 200)" in ended.stdout
+
+
+def test_report_names_the_http_requests_that_cannot_be_repeated(project):
+    add_pinned_packages(project)
+    (project / "app.py").write_text(UNREPEATABLE_APP)
+    (project / "case_stacks.py").write_text(UNREPEATABLE_TESTS)
+    printed = run(project, EXPLORE).stdout
+    assert "calls of POST /limited, which behaves differently when it is repeated" in printed
+    assert "calls of POST /mixed, which cannot be paused while boto3 blocks its event loop" in printed
 
 
 def test_test_that_behaves_differently_when_watched_is_explored_without_watching(project):

@@ -30,18 +30,21 @@ def wsgi(shop):
     yield lambda action, headers=None, **body: client.post(f"/{action}", json=body, headers=headers).json["result"]
 
 
-def django(shop):
+def django(shop, post=lambda *more, **named: import_module("django.test").Client().post(*more, **named)):
     if not (settings := import_module("django.conf").settings).configured:
         settings.configure(**import_module("site_django").SETTINGS)
         import_module("django").setup()
     with import_module("django.db").connection.cursor() as cursor:
         cursor.execute("DROP TABLE IF EXISTS shop")
         cursor.execute(f"CREATE TABLE shop AS SELECT '{shop.__name__}' AS name")
-    yield posting(lambda path, json, headers: client().post(path, json, "application/json", headers=headers))
+    yield posting(lambda path, json, headers: post(path, json, "application/json", headers=headers))
 
 
-def client():
-    return import_module("django.test").Client()
+def django_async(shop):
+    async def post(*more, **named):
+        return await import_module("django.test").AsyncClient().post(*more, **named)
+
+    yield from django(shop, import_module("asgiref.sync").async_to_sync(post))
 
 
 def fastapi(shop):

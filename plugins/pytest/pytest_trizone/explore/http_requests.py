@@ -28,6 +28,7 @@ from .resending import Message, Response
 _ENTRIES: Final = {
     "werkzeug.test:run_wsgi_app": "werkzeug",
     "django.test.client:ClientHandler.__call__": "django",
+    "django.test.client:AsyncClientHandler.__call__": "async django",
     "starlette.testclient:_TestClientTransport.handle_request": "asgi transport",
     **{f"{name}:ASGITransport.handle_async_request": "asgi transport" for name in ("httpx", "httpx2")},
     **{f"{name}:WSGITransport.handle_request": "wsgi transport" for name in ("httpx", "httpx2")},
@@ -70,9 +71,8 @@ class HttpRecorder:
                 patches.setattr(owner, name, self._recording(kind, getattr(owner, name)))
 
     def _recording(self, kind: str, original: Callable[..., Any]) -> Callable[..., Any]:
-        serve: Any = (
-            self._serve_asgi if "asgi" in kind else self._serve_django if kind == "django" else self._serve_wsgi
-        )
+        servers = {"django": self._serve_django, "async django": self._serve_async_django}
+        serve: Any = servers.get(kind, self._serve_asgi if "asgi" in kind else self._serve_wsgi)
 
         def enter(first: Any, *more: Any, **named: Any) -> Any:
             __tracebackhide__ = True
@@ -168,9 +168,23 @@ class HttpRecorder:
         if (request := self._begin(environ["REQUEST_METHOD"], environ.get("PATH_INFO", ""))) is None:
             return handler(environ)
         if request.method == self.kept_method:
-            request.resend = resending.keep_django(handler, environ)
+            request.resend = resending.keep_django(handler, resending.environments_of(environ))
         with self._serving(request):
             response = handler(environ)
+        if request.on_response and not response.streaming:
+            Response.of_django(response).report_to(request.on_response)
+        return response
+
+    async def _serve_async_django(self, handler: Any, scope: Message) -> Any:
+        if (request := self._begin(scope["method"], scope["path"])) is None:
+            return await handler(scope)
+        if request.method == self.kept_method:
+            # Django runs all synchronous views of an event loop in one thread, so each repeat needs its own loop.
+            sync = import_module("asgiref.sync")
+            keep, request.loop = sync.sync_to_async(resending.keep_django), None
+            request.resend = await keep(sync.async_to_sync(handler), resending.django_scopes_of(scope))
+        with self._serving(request):
+            response = await handler(scope)
         if request.on_response and not response.streaming:
             Response.of_django(response).report_to(request.on_response)
         return response

@@ -42,7 +42,7 @@ class Recording:
             self._repeater = Repeater(lifecycle, injection, call_limit_s)
         self.run = Run((), obstacle="tests that do not use the cluster")
 
-    def start(self, *, is_watching: bool) -> None:
+    def start(self, *, is_watching: bool = True) -> None:
         """Start recording, after the reset and before the function-scoped fixtures. Raises TrizoneError."""
         self._window, self._lifecycle.callers.origins = Window(self._lifecycle.shared.call, self._injection), {}
         self._lifecycle.callers.before_request = self._repeater.before_request if self._repeater else None

@@ -82,7 +82,10 @@ class Repetition:
         doubtful = [experiment for experiment, result in results.items() if result.verdict is Verdict.FINDING]
         references = await self._references() if doubtful else None
         for experiment in doubtful:
-            again = await self._try(references, *experiment) if references else None
+            if references is None:
+                # For example, a rate limit in the application's memory has begun to refuse the repeats.
+                return None
+            again = await self._try(references, *experiment)
             if again is None or (again.verdict, again.identity) != (Verdict.FINDING, results[experiment].identity):
                 del results[experiment]
         return list(results.values())

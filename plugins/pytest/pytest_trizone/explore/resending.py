@@ -84,7 +84,7 @@ def _copy_of(scope: Message) -> Message:
     return {name: value.copy() if type(value) in (dict, list) else value for name, value in scope.items()}
 
 
-def _environments(environ: Message) -> Iterator[Message]:
+def environments_of(environ: Message) -> Iterator[Message]:
     """Read the request's body and put it back. Returns any number of copies of the environment."""
     length = int(environ.get("CONTENT_LENGTH") or -bool(environ.get("wsgi.input_terminated")))
     body = environ["wsgi.input"].read(length)
@@ -96,7 +96,7 @@ def _environments(environ: Message) -> Iterator[Message]:
 
 def keep_wsgi(app: Any, environ: Message) -> Callable[[], Message]:
     """Return a function that sends the request again."""
-    environments = _environments(environ)
+    environments = environments_of(environ)
 
     def resend() -> Message:
         response = Response()
@@ -110,9 +110,18 @@ def keep_wsgi(app: Any, environ: Message) -> Callable[[], Message]:
     return resend
 
 
-def keep_django(handler: Any, environ: Message) -> Callable[[], Message]:
-    """Return a function that sends the request of Django's test client again, in any thread."""
-    environments, connections = _environments(environ), import_module("django.db").connections
+def django_scopes_of(scope: Message) -> Iterator[Message]:
+    """As `environments_of`, for Django's AsyncClient, which puts the body into the scope."""
+    payload_of = import_module("django.test.client").FakePayload
+    body = scope["_body_file"].read() if "_body_file" in scope else b""
+    scope["_body_file"] = payload_of(body)
+    kept = _copy_of(scope)
+    return iter(lambda: _copy_of(kept) | {"_body_file": payload_of(body)}, None)
+
+
+def keep_django(handler: Any, requests: Iterator[Message]) -> Callable[[], Message]:
+    """Return a function that sends the request of Django's test client again. Call this in the views' thread."""
+    connections = import_module("django.db").connections
     # Only the connections of the test's thread see the rows of its open transaction.
     of_test = connections.all()
 
@@ -122,6 +131,6 @@ def keep_django(handler: Any, environ: Message) -> Callable[[], Message]:
                 connections[connection.alias] = connection
                 connection.inc_thread_sharing()
                 sharing.callback(connection.dec_thread_sharing)
-            return Response.of_django(handler(next(environments))).as_result()
+            return Response.of_django(handler(next(requests))).as_result()
 
     return resend
