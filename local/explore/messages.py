@@ -9,7 +9,7 @@ from enum import Enum
 from typing import Final
 
 from pytest_trizone.callers import Call, Origin, Source, Use, is_test_path, path_of, place_of
-from pytest_trizone.explore.results import RESTS, examine_result
+from pytest_trizone.explore.results import RESTS, examine_http_response, examine_result
 from pytest_trizone.explore.runs import Failure, first_line
 
 from runtime.json_type import Json
@@ -55,7 +55,7 @@ def origin_of(message: Json, test_file: str, head_of: Callable[[str], str], resu
         step = tuple(in_tests if is_application else in_tests[1:])
     uses = set(map(Use, message["uses"])) if "uses" in message else None
     if uses is not None and result and "value" in result:
-        _search(message.get("response", {}), message["operation"], uses, result["value"])
+        _search(message.get("response", {}), message["operation"], uses, result["value"], is_http=bool(http_request))
     return Origin(
         source,
         tuple(dict.fromkeys((*lines[:1], *inner))) or ("",),
@@ -74,12 +74,12 @@ def step_of(call: Json) -> tuple[str, ...]:
     return (f"call {call['number']} of {call['name']}",)
 
 
-def _search(response: Json, operation: str, uses: set[Use], value: object) -> None:
+def _search(response: Json, operation: str, uses: set[Use], value: Json, *, is_http: bool) -> None:
     if response.get(RESTS.get(operation, "")):
         # A page token is not watched, so code that has taken it may have encoded it in the result.
         if Use.CHECKED_REST in uses and "Count" in response:
             uses.add(Use.PASSED_ON)
-        examine_result(response, operation, uses, value)
+        (examine_http_response if is_http else examine_result)(response, operation, uses, value)
 
 
 def _named(lines: list[str], head_of: Callable[[str], str]) -> tuple[str, ...]:

@@ -53,7 +53,7 @@ function httpResponseOf(response, inner) {
   try {
     return { ...result, body: inner(JSON.parse(body)) };
   } catch {
-    return { ...result, body: inner(body) };
+    return { ...result, body: inner(body || null) };
   }
 }
 
