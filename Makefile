@@ -3,7 +3,7 @@
 # shims on the path. The system Python comes first: distributions build it with profile-guided optimisation, which
 # accounts for a sixth of the speed, and version managers do not.
 SYSTEM_PYTHON := /usr/bin/python3
-PYTHONS := $(or $(PYTHON),$(SYSTEM_PYTHON) python3 python3.14 python3.13 python3.12 python3.11)
+PYTHONS := $(or $(PYTHON),$(SYSTEM_PYTHON) python3 python3.14)
 VENV := .venv
 BIN := $(VENV)/bin
 # Runtime, test and build dependencies are installed separately, so that `make up` installs only what a cluster needs.
@@ -32,12 +32,12 @@ help: ## List the targets. Many pass ARGS="..." on to their command
 # Check the Python version first. pip would also reject a wrong one, but would leave an unusable venv behind.
 $(STAMP): pyproject.toml requirements.lock $(wildcard client/pyproject.toml)
 	@for python in $(PYTHONS); do \
-		$$python -c 'import sys; sys.exit(not (3, 11) <= sys.version_info[:2] < (3, 15))' 2>/dev/null || continue; \
+		$$python -c 'import sys; sys.exit(sys.version_info[:2] != (3, 14))' 2>/dev/null || continue; \
 		echo "setting up $(VENV) (first run only; this takes a few minutes)"; \
 		$$python -m venv $(VENV) >/dev/null 2>&1 && exit 0; \
 		rm -rf $(VENV); \
 	done; \
-	echo "Trizone needs Python 3.11 to 3.14 (tried: $(PYTHONS)) with the venv module. Select one with: make PYTHON=... $(MAKECMDGOALS)" >&2; \
+	echo "Trizone needs Python 3.14 (tried: $(PYTHONS)) with the venv module. Select one with: make PYTHON=... $(MAKECMDGOALS)" >&2; \
 	exit 1
 	@# `make raft` needs sortedcontainers for its store in memory.
 	@$(INSTALL) --editable '.[aws]' --editable ./client sortedcontainers

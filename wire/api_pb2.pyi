@@ -14,7 +14,7 @@ class WriteIdentity(_message.Message):
     request_id: bytes
     issued_at: int
     is_repeat: bool
-    def __init__(self, request_id: _Optional[bytes] = ..., issued_at: _Optional[int] = ..., is_repeat: bool = ...) -> None: ...
+    def __init__(self, request_id: _Optional[bytes] = ..., issued_at: _Optional[int] = ..., is_repeat: _Optional[bool] = ...) -> None: ...
 
 class Call(_message.Message):
     __slots__ = ("id", "operation", "request", "write")
@@ -97,4 +97,4 @@ class AnswerFrame(_message.Message):
     answers: _containers.RepeatedCompositeFieldContainer[Answer]
     cluster_time: int
     is_leaving: bool
-    def __init__(self, greeting: _Optional[_Union[Greeting, _Mapping]] = ..., answers: _Optional[_Iterable[_Union[Answer, _Mapping]]] = ..., cluster_time: _Optional[int] = ..., is_leaving: bool = ...) -> None: ...
+    def __init__(self, greeting: _Optional[_Union[Greeting, _Mapping]] = ..., answers: _Optional[_Iterable[_Union[Answer, _Mapping]]] = ..., cluster_time: _Optional[int] = ..., is_leaving: _Optional[bool] = ...) -> None: ...

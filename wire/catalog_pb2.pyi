@@ -235,7 +235,7 @@ class Index(_message.Message):
     replaces: int
     keeps_ring_hash: bool
     vector: VectorIndex
-    def __init__(self, index_id: _Optional[int] = ..., name: _Optional[str] = ..., kind: _Optional[_Union[IndexKind, str]] = ..., partition_keys: _Optional[_Iterable[_Union[KeyAttribute, _Mapping]]] = ..., sort_keys: _Optional[_Iterable[_Union[KeyAttribute, _Mapping]]] = ..., projection: _Optional[_Union[ProjectionKind, str]] = ..., included: _Optional[_Iterable[str]] = ..., state: _Optional[_Union[IndexState, str]] = ..., settings_json: _Optional[bytes] = ..., hash_key: _Optional[bytes] = ..., replaces: _Optional[int] = ..., keeps_ring_hash: bool = ..., vector: _Optional[_Union[VectorIndex, _Mapping]] = ...) -> None: ...
+    def __init__(self, index_id: _Optional[int] = ..., name: _Optional[str] = ..., kind: _Optional[_Union[IndexKind, str]] = ..., partition_keys: _Optional[_Iterable[_Union[KeyAttribute, _Mapping]]] = ..., sort_keys: _Optional[_Iterable[_Union[KeyAttribute, _Mapping]]] = ..., projection: _Optional[_Union[ProjectionKind, str]] = ..., included: _Optional[_Iterable[str]] = ..., state: _Optional[_Union[IndexState, str]] = ..., settings_json: _Optional[bytes] = ..., hash_key: _Optional[bytes] = ..., replaces: _Optional[int] = ..., keeps_ring_hash: _Optional[bool] = ..., vector: _Optional[_Union[VectorIndex, _Mapping]] = ...) -> None: ...
 
 class VectorIndex(_message.Message):
     __slots__ = ("attribute", "dimensions", "distance", "schema", "hash_name")
@@ -261,7 +261,7 @@ class TableKey(_message.Message):
     data_key: bytes
     wrapped_data_key: bytes
     is_external: bool
-    def __init__(self, arn: _Optional[str] = ..., data_key: _Optional[bytes] = ..., wrapped_data_key: _Optional[bytes] = ..., is_external: bool = ...) -> None: ...
+    def __init__(self, arn: _Optional[str] = ..., data_key: _Optional[bytes] = ..., wrapped_data_key: _Optional[bytes] = ..., is_external: _Optional[bool] = ...) -> None: ...
 
 class KeyProblem(_message.Message):
     __slots__ = ("code", "message", "since_ms", "archival", "archived_at_ms", "backup_id")
@@ -291,7 +291,7 @@ class ClusterEncryption(_message.Message):
     secret: bytes
     request: RequestEncryption
     nodes_without_key: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, root_key_id: _Optional[str] = ..., encrypts_all: bool = ..., secret: _Optional[bytes] = ..., request: _Optional[_Union[RequestEncryption, _Mapping]] = ..., nodes_without_key: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, root_key_id: _Optional[str] = ..., encrypts_all: _Optional[bool] = ..., secret: _Optional[bytes] = ..., request: _Optional[_Union[RequestEncryption, _Mapping]] = ..., nodes_without_key: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Table(_message.Message):
     __slots__ = ("table_id", "name", "region", "state", "partition_key", "sort_key", "created_at_ms", "uuid", "settings_json", "indexes", "revision", "has_unsettled_stream", "recordings", "load_job_json", "was_loaded", "global_table", "encryption", "hash_key", "key", "key_problem", "has_plaintext_archive", "change_ids")
@@ -339,7 +339,7 @@ class Table(_message.Message):
     key_problem: KeyProblem
     has_plaintext_archive: bool
     change_ids: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, table_id: _Optional[int] = ..., name: _Optional[str] = ..., region: _Optional[str] = ..., state: _Optional[_Union[TableState, str]] = ..., partition_key: _Optional[_Union[KeyAttribute, _Mapping]] = ..., sort_key: _Optional[_Union[KeyAttribute, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., uuid: _Optional[str] = ..., settings_json: _Optional[bytes] = ..., indexes: _Optional[_Iterable[_Union[Index, _Mapping]]] = ..., revision: _Optional[int] = ..., has_unsettled_stream: bool = ..., recordings: _Optional[_Iterable[str]] = ..., load_job_json: _Optional[bytes] = ..., was_loaded: bool = ..., global_table: _Optional[_Union[GlobalTable, _Mapping]] = ..., encryption: _Optional[_Union[EncryptionState, str]] = ..., hash_key: _Optional[bytes] = ..., key: _Optional[_Union[TableKey, _Mapping]] = ..., key_problem: _Optional[_Union[KeyProblem, _Mapping]] = ..., has_plaintext_archive: bool = ..., change_ids: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    def __init__(self, table_id: _Optional[int] = ..., name: _Optional[str] = ..., region: _Optional[str] = ..., state: _Optional[_Union[TableState, str]] = ..., partition_key: _Optional[_Union[KeyAttribute, _Mapping]] = ..., sort_key: _Optional[_Union[KeyAttribute, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., uuid: _Optional[str] = ..., settings_json: _Optional[bytes] = ..., indexes: _Optional[_Iterable[_Union[Index, _Mapping]]] = ..., revision: _Optional[int] = ..., has_unsettled_stream: _Optional[bool] = ..., recordings: _Optional[_Iterable[str]] = ..., load_job_json: _Optional[bytes] = ..., was_loaded: _Optional[bool] = ..., global_table: _Optional[_Union[GlobalTable, _Mapping]] = ..., encryption: _Optional[_Union[EncryptionState, str]] = ..., hash_key: _Optional[bytes] = ..., key: _Optional[_Union[TableKey, _Mapping]] = ..., key_problem: _Optional[_Union[KeyProblem, _Mapping]] = ..., has_plaintext_archive: _Optional[bool] = ..., change_ids: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class Member(_message.Message):
     __slots__ = ("id", "region", "state", "source_id", "is_witness", "is_copied", "keeps_table", "remover_id", "failure", "table_uuid", "protects_source_until_ms", "lost_by")
@@ -367,7 +367,7 @@ class Member(_message.Message):
     table_uuid: str
     protects_source_until_ms: int
     lost_by: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, id: _Optional[int] = ..., region: _Optional[str] = ..., state: _Optional[_Union[MemberState, str]] = ..., source_id: _Optional[int] = ..., is_witness: bool = ..., is_copied: bool = ..., keeps_table: bool = ..., remover_id: _Optional[int] = ..., failure: _Optional[str] = ..., table_uuid: _Optional[str] = ..., protects_source_until_ms: _Optional[int] = ..., lost_by: _Optional[_Iterable[int]] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., region: _Optional[str] = ..., state: _Optional[_Union[MemberState, str]] = ..., source_id: _Optional[int] = ..., is_witness: _Optional[bool] = ..., is_copied: _Optional[bool] = ..., keeps_table: _Optional[bool] = ..., remover_id: _Optional[int] = ..., failure: _Optional[str] = ..., table_uuid: _Optional[str] = ..., protects_source_until_ms: _Optional[int] = ..., lost_by: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class SharedSetting(_message.Message):
     __slots__ = ("index_name", "name", "member_id", "changed_at_ms", "value_json")
@@ -401,7 +401,7 @@ class GlobalTable(_message.Message):
     is_legacy: bool
     created_at_ms: int
     hand_over_contact_ms: int
-    def __init__(self, id: _Optional[str] = ..., own_id: _Optional[int] = ..., members: _Optional[_Iterable[_Union[Member, _Mapping]]] = ..., is_strong: bool = ..., settings: _Optional[_Iterable[_Union[SharedSetting, _Mapping]]] = ..., is_legacy: bool = ..., created_at_ms: _Optional[int] = ..., hand_over_contact_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., own_id: _Optional[int] = ..., members: _Optional[_Iterable[_Union[Member, _Mapping]]] = ..., is_strong: _Optional[bool] = ..., settings: _Optional[_Iterable[_Union[SharedSetting, _Mapping]]] = ..., is_legacy: _Optional[bool] = ..., created_at_ms: _Optional[int] = ..., hand_over_contact_ms: _Optional[int] = ...) -> None: ...
 
 class MemberNews(_message.Message):
     __slots__ = ("table_name", "receiver_id", "group", "table")
@@ -425,7 +425,7 @@ class RegionLink(_message.Message):
     second: str
     delay_ms: int
     is_paused: bool
-    def __init__(self, first: _Optional[str] = ..., second: _Optional[str] = ..., delay_ms: _Optional[int] = ..., is_paused: bool = ...) -> None: ...
+    def __init__(self, first: _Optional[str] = ..., second: _Optional[str] = ..., delay_ms: _Optional[int] = ..., is_paused: _Optional[bool] = ...) -> None: ...
 
 class StreamView(_message.Message):
     __slots__ = ("new_image", "old_image", "for_archive", "member_id", "is_strong", "defers_rows")
@@ -441,7 +441,7 @@ class StreamView(_message.Message):
     member_id: int
     is_strong: bool
     defers_rows: bool
-    def __init__(self, new_image: bool = ..., old_image: bool = ..., for_archive: bool = ..., member_id: _Optional[int] = ..., is_strong: bool = ..., defers_rows: bool = ...) -> None: ...
+    def __init__(self, new_image: _Optional[bool] = ..., old_image: _Optional[bool] = ..., for_archive: _Optional[bool] = ..., member_id: _Optional[int] = ..., is_strong: _Optional[bool] = ..., defers_rows: _Optional[bool] = ...) -> None: ...
 
 class Stream(_message.Message):
     __slots__ = ("stream_id", "table_id", "table_name", "region", "partition_key", "sort_key", "view", "created_at_ms", "state", "disabled_at_ms", "rollovers", "consumer", "job_json", "is_unreadable")
@@ -473,7 +473,7 @@ class Stream(_message.Message):
     consumer: str
     job_json: bytes
     is_unreadable: bool
-    def __init__(self, stream_id: _Optional[int] = ..., table_id: _Optional[int] = ..., table_name: _Optional[str] = ..., region: _Optional[str] = ..., partition_key: _Optional[_Union[KeyAttribute, _Mapping]] = ..., sort_key: _Optional[_Union[KeyAttribute, _Mapping]] = ..., view: _Optional[_Union[StreamView, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., state: _Optional[_Union[StreamState, str]] = ..., disabled_at_ms: _Optional[int] = ..., rollovers: _Optional[int] = ..., consumer: _Optional[str] = ..., job_json: _Optional[bytes] = ..., is_unreadable: bool = ...) -> None: ...
+    def __init__(self, stream_id: _Optional[int] = ..., table_id: _Optional[int] = ..., table_name: _Optional[str] = ..., region: _Optional[str] = ..., partition_key: _Optional[_Union[KeyAttribute, _Mapping]] = ..., sort_key: _Optional[_Union[KeyAttribute, _Mapping]] = ..., view: _Optional[_Union[StreamView, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., state: _Optional[_Union[StreamState, str]] = ..., disabled_at_ms: _Optional[int] = ..., rollovers: _Optional[int] = ..., consumer: _Optional[str] = ..., job_json: _Optional[bytes] = ..., is_unreadable: _Optional[bool] = ...) -> None: ...
 
 class Node(_message.Message):
     __slots__ = ("id", "az", "address", "state", "lost", "disk_id", "full")
@@ -491,7 +491,7 @@ class Node(_message.Message):
     lost: bool
     disk_id: str
     full: bool
-    def __init__(self, id: _Optional[str] = ..., az: _Optional[str] = ..., address: _Optional[str] = ..., state: _Optional[_Union[NodeState, str]] = ..., lost: bool = ..., disk_id: _Optional[str] = ..., full: bool = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., az: _Optional[str] = ..., address: _Optional[str] = ..., state: _Optional[_Union[NodeState, str]] = ..., lost: _Optional[bool] = ..., disk_id: _Optional[str] = ..., full: _Optional[bool] = ...) -> None: ...
 
 class Partition(_message.Message):
     __slots__ = ("id", "first_hash", "replicas", "preferred_leader", "generation", "target_replicas", "parent", "split", "created_at_ms", "reason", "awaits_placement", "is_move_stalled")
@@ -519,7 +519,7 @@ class Partition(_message.Message):
     reason: SplitReason
     awaits_placement: bool
     is_move_stalled: bool
-    def __init__(self, id: _Optional[int] = ..., first_hash: _Optional[bytes] = ..., replicas: _Optional[_Iterable[str]] = ..., preferred_leader: _Optional[str] = ..., generation: _Optional[int] = ..., target_replicas: _Optional[_Iterable[str]] = ..., parent: _Optional[int] = ..., split: _Optional[_Union[SplitPlan, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., reason: _Optional[_Union[SplitReason, str]] = ..., awaits_placement: bool = ..., is_move_stalled: bool = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., first_hash: _Optional[bytes] = ..., replicas: _Optional[_Iterable[str]] = ..., preferred_leader: _Optional[str] = ..., generation: _Optional[int] = ..., target_replicas: _Optional[_Iterable[str]] = ..., parent: _Optional[int] = ..., split: _Optional[_Union[SplitPlan, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., reason: _Optional[_Union[SplitReason, str]] = ..., awaits_placement: _Optional[bool] = ..., is_move_stalled: _Optional[bool] = ...) -> None: ...
 
 class SplitPlan(_message.Message):
     __slots__ = ("child", "first_hash", "reason")
@@ -599,7 +599,7 @@ class Throttling(_message.Message):
     is_frozen: bool
     index_id: int
     inherits: bool
-    def __init__(self, table_id: _Optional[int] = ..., is_on: bool = ..., number: _Optional[int] = ..., since_ms: _Optional[int] = ..., left: _Optional[float] = ..., is_frozen: bool = ..., index_id: _Optional[int] = ..., inherits: bool = ...) -> None: ...
+    def __init__(self, table_id: _Optional[int] = ..., is_on: _Optional[bool] = ..., number: _Optional[int] = ..., since_ms: _Optional[int] = ..., left: _Optional[float] = ..., is_frozen: _Optional[bool] = ..., index_id: _Optional[int] = ..., inherits: _Optional[bool] = ...) -> None: ...
 
 class SetThrottling(_message.Message):
     __slots__ = ("entry", "setting", "keeps_tables")
@@ -609,7 +609,7 @@ class SetThrottling(_message.Message):
     entry: Throttling
     setting: bool
     keeps_tables: bool
-    def __init__(self, entry: _Optional[_Union[Throttling, _Mapping]] = ..., setting: bool = ..., keeps_tables: bool = ...) -> None: ...
+    def __init__(self, entry: _Optional[_Union[Throttling, _Mapping]] = ..., setting: _Optional[bool] = ..., keeps_tables: _Optional[bool] = ...) -> None: ...
 
 class CreateTable(_message.Message):
     __slots__ = ("name", "region", "partition_key", "sort_key", "created_at_ms", "uuid", "settings_json", "tables_max", "indexes", "streams", "load_job_json", "global_table", "key", "is_encrypted")
@@ -641,7 +641,7 @@ class CreateTable(_message.Message):
     global_table: GlobalTable
     key: TableKey
     is_encrypted: bool
-    def __init__(self, name: _Optional[str] = ..., region: _Optional[str] = ..., partition_key: _Optional[_Union[KeyAttribute, _Mapping]] = ..., sort_key: _Optional[_Union[KeyAttribute, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., uuid: _Optional[str] = ..., settings_json: _Optional[bytes] = ..., tables_max: _Optional[int] = ..., indexes: _Optional[_Iterable[_Union[Index, _Mapping]]] = ..., streams: _Optional[_Iterable[_Union[Stream, _Mapping]]] = ..., load_job_json: _Optional[bytes] = ..., global_table: _Optional[_Union[GlobalTable, _Mapping]] = ..., key: _Optional[_Union[TableKey, _Mapping]] = ..., is_encrypted: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., region: _Optional[str] = ..., partition_key: _Optional[_Union[KeyAttribute, _Mapping]] = ..., sort_key: _Optional[_Union[KeyAttribute, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., uuid: _Optional[str] = ..., settings_json: _Optional[bytes] = ..., tables_max: _Optional[int] = ..., indexes: _Optional[_Iterable[_Union[Index, _Mapping]]] = ..., streams: _Optional[_Iterable[_Union[Stream, _Mapping]]] = ..., load_job_json: _Optional[bytes] = ..., global_table: _Optional[_Union[GlobalTable, _Mapping]] = ..., key: _Optional[_Union[TableKey, _Mapping]] = ..., is_encrypted: _Optional[bool] = ...) -> None: ...
 
 class IndexSettings(_message.Message):
     __slots__ = ("index_id", "settings_json")
@@ -677,7 +677,7 @@ class ChangeTable(_message.Message):
     key: TableKey
     is_encrypted: bool
     change_id: bytes
-    def __init__(self, table_id: _Optional[int] = ..., if_revision: _Optional[int] = ..., settings_json: _Optional[bytes] = ..., add_indexes: _Optional[_Iterable[_Union[Index, _Mapping]]] = ..., delete_indexes: _Optional[_Iterable[int]] = ..., index_settings: _Optional[_Iterable[_Union[IndexSettings, _Mapping]]] = ..., enable_streams: _Optional[_Iterable[_Union[Stream, _Mapping]]] = ..., disable_streams: _Optional[_Iterable[int]] = ..., global_table: _Optional[_Union[GlobalTable, _Mapping]] = ..., key: _Optional[_Union[TableKey, _Mapping]] = ..., is_encrypted: bool = ..., change_id: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, table_id: _Optional[int] = ..., if_revision: _Optional[int] = ..., settings_json: _Optional[bytes] = ..., add_indexes: _Optional[_Iterable[_Union[Index, _Mapping]]] = ..., delete_indexes: _Optional[_Iterable[int]] = ..., index_settings: _Optional[_Iterable[_Union[IndexSettings, _Mapping]]] = ..., enable_streams: _Optional[_Iterable[_Union[Stream, _Mapping]]] = ..., disable_streams: _Optional[_Iterable[int]] = ..., global_table: _Optional[_Union[GlobalTable, _Mapping]] = ..., key: _Optional[_Union[TableKey, _Mapping]] = ..., is_encrypted: _Optional[bool] = ..., change_id: _Optional[bytes] = ...) -> None: ...
 
 class SetMembership(_message.Message):
     __slots__ = ("table_id", "if_revision", "group", "deletes_table", "settings_json")
@@ -691,7 +691,7 @@ class SetMembership(_message.Message):
     group: GlobalTable
     deletes_table: bool
     settings_json: bytes
-    def __init__(self, table_id: _Optional[int] = ..., if_revision: _Optional[int] = ..., group: _Optional[_Union[GlobalTable, _Mapping]] = ..., deletes_table: bool = ..., settings_json: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, table_id: _Optional[int] = ..., if_revision: _Optional[int] = ..., group: _Optional[_Union[GlobalTable, _Mapping]] = ..., deletes_table: _Optional[bool] = ..., settings_json: _Optional[bytes] = ...) -> None: ...
 
 class AdvanceStream(_message.Message):
     __slots__ = ("stream_id", "left", "now_ms")
@@ -797,7 +797,7 @@ class MovePartition(_message.Message):
     if_generation: int
     is_placement: bool
     is_stalled: bool
-    def __init__(self, partition: _Optional[int] = ..., target_replicas: _Optional[_Iterable[str]] = ..., if_generation: _Optional[int] = ..., is_placement: bool = ..., is_stalled: bool = ...) -> None: ...
+    def __init__(self, partition: _Optional[int] = ..., target_replicas: _Optional[_Iterable[str]] = ..., if_generation: _Optional[int] = ..., is_placement: _Optional[bool] = ..., is_stalled: _Optional[bool] = ...) -> None: ...
 
 class SetReplicas(_message.Message):
     __slots__ = ("partition", "replicas", "generation")
@@ -878,7 +878,7 @@ class RequestEncryption(_message.Message):
     ENCRYPTS_ALL_FIELD_NUMBER: _ClassVar[int]
     root_key_id: str
     encrypts_all: bool
-    def __init__(self, root_key_id: _Optional[str] = ..., encrypts_all: bool = ...) -> None: ...
+    def __init__(self, root_key_id: _Optional[str] = ..., encrypts_all: _Optional[bool] = ...) -> None: ...
 
 class ConfirmEncryption(_message.Message):
     __slots__ = ("root_key_id", "secret", "nodes_without_key")
@@ -933,7 +933,7 @@ class Reset(_message.Message):
     kept: _containers.ScalarMap[int, int]
     has_one_router: bool
     now_ms: int
-    def __init__(self, number: _Optional[int] = ..., keeps_backups: bool = ..., kept: _Optional[_Mapping[int, int]] = ..., has_one_router: bool = ..., now_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, number: _Optional[int] = ..., keeps_backups: _Optional[bool] = ..., kept: _Optional[_Mapping[int, int]] = ..., has_one_router: _Optional[bool] = ..., now_ms: _Optional[int] = ...) -> None: ...
 
 class ForgetRetired(_message.Message):
     __slots__ = ("ids",)

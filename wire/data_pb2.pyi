@@ -219,7 +219,7 @@ class RangeRead(_message.Message):
     fetch: bool
     search: VectorSearch
     vector_dimensions: _containers.ScalarMap[str, int]
-    def __init__(self, index_id: _Optional[int] = ..., start: _Optional[bytes] = ..., end: _Optional[bytes] = ..., backward: bool = ..., limit: _Optional[int] = ..., bytes_max: _Optional[int] = ..., count_only: bool = ..., key_names: _Optional[_Iterable[str]] = ..., projected: _Optional[_Iterable[str]] = ..., fetch: bool = ..., search: _Optional[_Union[VectorSearch, _Mapping]] = ..., vector_dimensions: _Optional[_Mapping[str, int]] = ...) -> None: ...
+    def __init__(self, index_id: _Optional[int] = ..., start: _Optional[bytes] = ..., end: _Optional[bytes] = ..., backward: _Optional[bool] = ..., limit: _Optional[int] = ..., bytes_max: _Optional[int] = ..., count_only: _Optional[bool] = ..., key_names: _Optional[_Iterable[str]] = ..., projected: _Optional[_Iterable[str]] = ..., fetch: _Optional[bool] = ..., search: _Optional[_Union[VectorSearch, _Mapping]] = ..., vector_dimensions: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class VectorSearch(_message.Message):
     __slots__ = ("attribute", "distance", "vector", "top_k", "below")
@@ -349,7 +349,7 @@ class StreamShards(_message.Message):
     parent_partition: int
     parent_shard_start: int
     parent_position: int
-    def __init__(self, table_id: _Optional[int] = ..., view: _Optional[_Union[_catalog_pb2.StreamView, _Mapping]] = ..., shards: _Optional[_Iterable[_Union[Shard, _Mapping]]] = ..., rollovers: _Optional[int] = ..., trimmed_position: _Optional[int] = ..., trimmed_changes: _Optional[int] = ..., trimmed_bytes: _Optional[int] = ..., trimmed_shard_start: _Optional[int] = ..., last_position: _Optional[int] = ..., clock: _Optional[int] = ..., epoch: _Optional[int] = ..., horizon: _Optional[int] = ..., forgotten_key: _Optional[bytes] = ..., is_sealed: bool = ..., gap_end: _Optional[int] = ..., stored_index: _Optional[int] = ..., parent_partition: _Optional[int] = ..., parent_shard_start: _Optional[int] = ..., parent_position: _Optional[int] = ...) -> None: ...
+    def __init__(self, table_id: _Optional[int] = ..., view: _Optional[_Union[_catalog_pb2.StreamView, _Mapping]] = ..., shards: _Optional[_Iterable[_Union[Shard, _Mapping]]] = ..., rollovers: _Optional[int] = ..., trimmed_position: _Optional[int] = ..., trimmed_changes: _Optional[int] = ..., trimmed_bytes: _Optional[int] = ..., trimmed_shard_start: _Optional[int] = ..., last_position: _Optional[int] = ..., clock: _Optional[int] = ..., epoch: _Optional[int] = ..., horizon: _Optional[int] = ..., forgotten_key: _Optional[bytes] = ..., is_sealed: _Optional[bool] = ..., gap_end: _Optional[int] = ..., stored_index: _Optional[int] = ..., parent_partition: _Optional[int] = ..., parent_shard_start: _Optional[int] = ..., parent_position: _Optional[int] = ...) -> None: ...
 
 class StreamRead(_message.Message):
     __slots__ = ("shard_ms", "position", "place", "skips_trimmed", "limit", "until")
@@ -365,7 +365,7 @@ class StreamRead(_message.Message):
     skips_trimmed: bool
     limit: int
     until: int
-    def __init__(self, shard_ms: _Optional[int] = ..., position: _Optional[int] = ..., place: _Optional[int] = ..., skips_trimmed: bool = ..., limit: _Optional[int] = ..., until: _Optional[int] = ...) -> None: ...
+    def __init__(self, shard_ms: _Optional[int] = ..., position: _Optional[int] = ..., place: _Optional[int] = ..., skips_trimmed: _Optional[bool] = ..., limit: _Optional[int] = ..., until: _Optional[int] = ...) -> None: ...
 
 class StreamPage(_message.Message):
     __slots__ = ("positions", "rows", "ends_shard", "is_trimmed")
@@ -377,7 +377,7 @@ class StreamPage(_message.Message):
     rows: _containers.RepeatedScalarFieldContainer[bytes]
     ends_shard: bool
     is_trimmed: bool
-    def __init__(self, positions: _Optional[_Iterable[int]] = ..., rows: _Optional[_Iterable[bytes]] = ..., ends_shard: bool = ..., is_trimmed: bool = ...) -> None: ...
+    def __init__(self, positions: _Optional[_Iterable[int]] = ..., rows: _Optional[_Iterable[bytes]] = ..., ends_shard: _Optional[bool] = ..., is_trimmed: _Optional[bool] = ...) -> None: ...
 
 class RecordingState(_message.Message):
     __slots__ = ("opened_time", "applied_time", "closed_time", "newest_position", "size_bytes", "trimmed_position", "clock", "is_forgetting", "gap_end", "applied_bytes", "parent_partition", "parent_position")
@@ -405,7 +405,7 @@ class RecordingState(_message.Message):
     applied_bytes: int
     parent_partition: int
     parent_position: int
-    def __init__(self, opened_time: _Optional[int] = ..., applied_time: _Optional[int] = ..., closed_time: _Optional[int] = ..., newest_position: _Optional[int] = ..., size_bytes: _Optional[int] = ..., trimmed_position: _Optional[int] = ..., clock: _Optional[int] = ..., is_forgetting: bool = ..., gap_end: _Optional[int] = ..., applied_bytes: _Optional[int] = ..., parent_partition: _Optional[int] = ..., parent_position: _Optional[int] = ...) -> None: ...
+    def __init__(self, opened_time: _Optional[int] = ..., applied_time: _Optional[int] = ..., closed_time: _Optional[int] = ..., newest_position: _Optional[int] = ..., size_bytes: _Optional[int] = ..., trimmed_position: _Optional[int] = ..., clock: _Optional[int] = ..., is_forgetting: _Optional[bool] = ..., gap_end: _Optional[int] = ..., applied_bytes: _Optional[int] = ..., parent_partition: _Optional[int] = ..., parent_position: _Optional[int] = ...) -> None: ...
 
 class RecordingMark(_message.Message):
     __slots__ = ("shipped_position", "has_base", "horizon", "seals", "pauses", "resumes")
@@ -421,7 +421,7 @@ class RecordingMark(_message.Message):
     seals: bool
     pauses: bool
     resumes: bool
-    def __init__(self, shipped_position: _Optional[int] = ..., has_base: bool = ..., horizon: _Optional[int] = ..., seals: bool = ..., pauses: bool = ..., resumes: bool = ...) -> None: ...
+    def __init__(self, shipped_position: _Optional[int] = ..., has_base: _Optional[bool] = ..., horizon: _Optional[int] = ..., seals: _Optional[bool] = ..., pauses: _Optional[bool] = ..., resumes: _Optional[bool] = ...) -> None: ...
 
 class BaseRead(_message.Message):
     __slots__ = ("after", "time_min", "needs_snapshot")
@@ -431,7 +431,7 @@ class BaseRead(_message.Message):
     after: bytes
     time_min: int
     needs_snapshot: bool
-    def __init__(self, after: _Optional[bytes] = ..., time_min: _Optional[int] = ..., needs_snapshot: bool = ...) -> None: ...
+    def __init__(self, after: _Optional[bytes] = ..., time_min: _Optional[int] = ..., needs_snapshot: _Optional[bool] = ...) -> None: ...
 
 class BasePage(_message.Message):
     __slots__ = ("rows", "time")
@@ -461,13 +461,13 @@ class Merge(_message.Message):
     clock: int
     epoch: int
     is_load: bool
-    def __init__(self, rows: _Optional[_Union[VersionedRows, _Mapping]] = ..., clock: _Optional[int] = ..., epoch: _Optional[int] = ..., is_load: bool = ...) -> None: ...
+    def __init__(self, rows: _Optional[_Union[VersionedRows, _Mapping]] = ..., clock: _Optional[int] = ..., epoch: _Optional[int] = ..., is_load: _Optional[bool] = ...) -> None: ...
 
 class MergeAnswer(_message.Message):
     __slots__ = ("is_complete",)
     IS_COMPLETE_FIELD_NUMBER: _ClassVar[int]
     is_complete: bool
-    def __init__(self, is_complete: bool = ...) -> None: ...
+    def __init__(self, is_complete: _Optional[bool] = ...) -> None: ...
 
 class VersionedPage(_message.Message):
     __slots__ = ("rows",)
@@ -525,7 +525,7 @@ class Operation(_message.Message):
     exhausted_indexes: _containers.RepeatedCompositeFieldContainer[ExhaustedIndex]
     splits: int
     moved_from: int
-    def __init__(self, id: _Optional[int] = ..., partition: _Optional[int] = ..., kind: _Optional[_Union[OperationKind, str]] = ..., table_id: _Optional[int] = ..., key: _Optional[bytes] = ..., item: _Optional[bytes] = ..., expressions: _Optional[bytes] = ..., flags: _Optional[int] = ..., request_id: _Optional[bytes] = ..., range: _Optional[_Union[RangeRead, _Mapping]] = ..., term: _Optional[int] = ..., is_repeat: bool = ..., issued_at: _Optional[int] = ..., owner: _Optional[_Union[RequestOwner, str]] = ..., exhausted_indexes: _Optional[_Iterable[_Union[ExhaustedIndex, _Mapping]]] = ..., splits: _Optional[int] = ..., moved_from: _Optional[int] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., partition: _Optional[int] = ..., kind: _Optional[_Union[OperationKind, str]] = ..., table_id: _Optional[int] = ..., key: _Optional[bytes] = ..., item: _Optional[bytes] = ..., expressions: _Optional[bytes] = ..., flags: _Optional[int] = ..., request_id: _Optional[bytes] = ..., range: _Optional[_Union[RangeRead, _Mapping]] = ..., term: _Optional[int] = ..., is_repeat: _Optional[bool] = ..., issued_at: _Optional[int] = ..., owner: _Optional[_Union[RequestOwner, str]] = ..., exhausted_indexes: _Optional[_Iterable[_Union[ExhaustedIndex, _Mapping]]] = ..., splits: _Optional[int] = ..., moved_from: _Optional[int] = ...) -> None: ...
 
 class Moved(_message.Message):
     __slots__ = ("children", "parent")
@@ -583,7 +583,7 @@ class RouterFrame(_message.Message):
     catalog_version: int
     is_encrypting: bool
     ping: Ping
-    def __init__(self, hello: _Optional[_Union[RouterHello, _Mapping]] = ..., operations: _Optional[_Iterable[_Union[Operation, _Mapping]]] = ..., catalog_version: _Optional[int] = ..., is_encrypting: bool = ..., ping: _Optional[_Union[Ping, _Mapping]] = ...) -> None: ...
+    def __init__(self, hello: _Optional[_Union[RouterHello, _Mapping]] = ..., operations: _Optional[_Iterable[_Union[Operation, _Mapping]]] = ..., catalog_version: _Optional[int] = ..., is_encrypting: _Optional[bool] = ..., ping: _Optional[_Union[Ping, _Mapping]] = ...) -> None: ...
 
 class LatencySpan(_message.Message):
     __slots__ = ("low_s", "high_s", "latest_s")
@@ -631,7 +631,7 @@ class LatencyReport(_message.Message):
     lag_s: float
     has_slow_reads: bool
     is_slow_leader: bool
-    def __init__(self, round_trips: _Optional[_Mapping[str, LatencySpan]] = ..., syncs: _Optional[_Mapping[str, LatencySpan]] = ..., lag_s: _Optional[float] = ..., has_slow_reads: bool = ..., is_slow_leader: bool = ...) -> None: ...
+    def __init__(self, round_trips: _Optional[_Mapping[str, LatencySpan]] = ..., syncs: _Optional[_Mapping[str, LatencySpan]] = ..., lag_s: _Optional[float] = ..., has_slow_reads: _Optional[bool] = ..., is_slow_leader: _Optional[bool] = ...) -> None: ...
 
 class IndexUnits(_message.Message):
     __slots__ = ("index_id", "units", "ring_hash", "key_json", "vector_bytes")
@@ -725,7 +725,7 @@ class StatusRequest(_message.Message):
     HURRY_FIELD_NUMBER: _ClassVar[int]
     with_settings: bool
     hurry: bool
-    def __init__(self, with_settings: bool = ..., hurry: bool = ...) -> None: ...
+    def __init__(self, with_settings: _Optional[bool] = ..., hurry: _Optional[bool] = ...) -> None: ...
 
 class CopyProgress(_message.Message):
     __slots__ = ("node_id", "sent_bytes", "percent")
@@ -814,7 +814,7 @@ class ReplicaStatus(_message.Message):
     pair: _containers.RepeatedScalarFieldContainer[str]
     disagrees_with: _containers.RepeatedScalarFieldContainer[str]
     awaits_catalog: bool
-    def __init__(self, partition: _Optional[int] = ..., role: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., last_index: _Optional[int] = ..., first_index: _Optional[int] = ..., match_index: _Optional[_Mapping[str, int]] = ..., index_backlog_records: _Optional[int] = ..., index_lag_ms: _Optional[int] = ..., voters: _Optional[_Iterable[str]] = ..., learners: _Optional[_Iterable[str]] = ..., target_replicas: _Optional[_Iterable[str]] = ..., missing_since_ms: _Optional[int] = ..., history_bytes: _Optional[int] = ..., history_bytes_max: _Optional[int] = ..., stream_bytes: _Optional[_Mapping[str, int]] = ..., stream_read_ago_ms: _Optional[_Mapping[str, int]] = ..., copies: _Optional[_Iterable[_Union[CopyProgress, _Mapping]]] = ..., written_index: _Optional[int] = ..., size_bytes: _Optional[int] = ..., operations_per_s: _Optional[float] = ..., cpu_percent: _Optional[float] = ..., pair: _Optional[_Iterable[str]] = ..., disagrees_with: _Optional[_Iterable[str]] = ..., awaits_catalog: bool = ...) -> None: ...
+    def __init__(self, partition: _Optional[int] = ..., role: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., last_index: _Optional[int] = ..., first_index: _Optional[int] = ..., match_index: _Optional[_Mapping[str, int]] = ..., index_backlog_records: _Optional[int] = ..., index_lag_ms: _Optional[int] = ..., voters: _Optional[_Iterable[str]] = ..., learners: _Optional[_Iterable[str]] = ..., target_replicas: _Optional[_Iterable[str]] = ..., missing_since_ms: _Optional[int] = ..., history_bytes: _Optional[int] = ..., history_bytes_max: _Optional[int] = ..., stream_bytes: _Optional[_Mapping[str, int]] = ..., stream_read_ago_ms: _Optional[_Mapping[str, int]] = ..., copies: _Optional[_Iterable[_Union[CopyProgress, _Mapping]]] = ..., written_index: _Optional[int] = ..., size_bytes: _Optional[int] = ..., operations_per_s: _Optional[float] = ..., cpu_percent: _Optional[float] = ..., pair: _Optional[_Iterable[str]] = ..., disagrees_with: _Optional[_Iterable[str]] = ..., awaits_catalog: _Optional[bool] = ...) -> None: ...
 
 class Divergence(_message.Message):
     __slots__ = ("kept_in", "problem")
@@ -923,7 +923,7 @@ class CompareReply(_message.Message):
     rows: _containers.RepeatedCompositeFieldContainer[RowDigest]
     is_last: bool
     names: _catalog_pb2.Catalog
-    def __init__(self, node_id: _Optional[str] = ..., cluster_id: _Optional[str] = ..., problem: _Optional[str] = ..., index: _Optional[int] = ..., replica_delay_ms: _Optional[int] = ..., rows: _Optional[_Iterable[_Union[RowDigest, _Mapping]]] = ..., is_last: bool = ..., names: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ...) -> None: ...
+    def __init__(self, node_id: _Optional[str] = ..., cluster_id: _Optional[str] = ..., problem: _Optional[str] = ..., index: _Optional[int] = ..., replica_delay_ms: _Optional[int] = ..., rows: _Optional[_Iterable[_Union[RowDigest, _Mapping]]] = ..., is_last: _Optional[bool] = ..., names: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ...) -> None: ...
 
 class NodeStatus(_message.Message):
     __slots__ = ("node_id", "az", "cluster_id", "catalog_version", "replicas", "connected_peers", "uptime_s", "pid", "connected_routers", "fault_injection", "faults", "damage", "disk_full", "cluster_level", "program_level", "compiled", "layout", "settings_json", "founders_met", "encryption", "routers", "throttling", "waiting_for_space", "first_directories", "detours", "hung_disk_operation", "has_slow_disk", "diverged", "latencies", "slow_nodes", "active_faults", "delays", "slow_disk_s_left")
@@ -1021,7 +1021,7 @@ class NodeStatus(_message.Message):
     active_faults: _containers.RepeatedCompositeFieldContainer[_faults_pb2.ActiveFault]
     delays: _catalog_pb2.Catalog
     slow_disk_s_left: int
-    def __init__(self, node_id: _Optional[str] = ..., az: _Optional[str] = ..., cluster_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[ReplicaStatus, _Mapping]]] = ..., connected_peers: _Optional[_Iterable[str]] = ..., uptime_s: _Optional[float] = ..., pid: _Optional[int] = ..., connected_routers: _Optional[int] = ..., fault_injection: bool = ..., faults: _Optional[_Iterable[str]] = ..., damage: _Optional[str] = ..., disk_full: bool = ..., cluster_level: _Optional[int] = ..., program_level: _Optional[int] = ..., compiled: bool = ..., layout: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ..., settings_json: _Optional[bytes] = ..., founders_met: _Optional[_Iterable[str]] = ..., encryption: _Optional[_Union[NodeEncryption, _Mapping]] = ..., routers: _Optional[_Iterable[_Union[RouterVersion, _Mapping]]] = ..., throttling: _Optional[_Iterable[_Union[_catalog_pb2.Throttling, _Mapping]]] = ..., waiting_for_space: _Optional[_Mapping[str, str]] = ..., first_directories: _Optional[_Mapping[str, int]] = ..., detours: _Optional[_Mapping[str, str]] = ..., hung_disk_operation: _Optional[str] = ..., has_slow_disk: bool = ..., diverged: _Optional[_Mapping[int, Divergence]] = ..., latencies: _Optional[_Union[LatencyReport, _Mapping]] = ..., slow_nodes: _Optional[_Iterable[str]] = ..., active_faults: _Optional[_Iterable[_Union[_faults_pb2.ActiveFault, _Mapping]]] = ..., delays: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ..., slow_disk_s_left: _Optional[int] = ...) -> None: ...
+    def __init__(self, node_id: _Optional[str] = ..., az: _Optional[str] = ..., cluster_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[ReplicaStatus, _Mapping]]] = ..., connected_peers: _Optional[_Iterable[str]] = ..., uptime_s: _Optional[float] = ..., pid: _Optional[int] = ..., connected_routers: _Optional[int] = ..., fault_injection: _Optional[bool] = ..., faults: _Optional[_Iterable[str]] = ..., damage: _Optional[str] = ..., disk_full: _Optional[bool] = ..., cluster_level: _Optional[int] = ..., program_level: _Optional[int] = ..., compiled: _Optional[bool] = ..., layout: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ..., settings_json: _Optional[bytes] = ..., founders_met: _Optional[_Iterable[str]] = ..., encryption: _Optional[_Union[NodeEncryption, _Mapping]] = ..., routers: _Optional[_Iterable[_Union[RouterVersion, _Mapping]]] = ..., throttling: _Optional[_Iterable[_Union[_catalog_pb2.Throttling, _Mapping]]] = ..., waiting_for_space: _Optional[_Mapping[str, str]] = ..., first_directories: _Optional[_Mapping[str, int]] = ..., detours: _Optional[_Mapping[str, str]] = ..., hung_disk_operation: _Optional[str] = ..., has_slow_disk: _Optional[bool] = ..., diverged: _Optional[_Mapping[int, Divergence]] = ..., latencies: _Optional[_Union[LatencyReport, _Mapping]] = ..., slow_nodes: _Optional[_Iterable[str]] = ..., active_faults: _Optional[_Iterable[_Union[_faults_pb2.ActiveFault, _Mapping]]] = ..., delays: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ..., slow_disk_s_left: _Optional[int] = ...) -> None: ...
 
 class NodeEncryption(_message.Message):
     __slots__ = ("root_key_id", "is_rewriting", "problem")
@@ -1031,7 +1031,7 @@ class NodeEncryption(_message.Message):
     root_key_id: str
     is_rewriting: bool
     problem: str
-    def __init__(self, root_key_id: _Optional[str] = ..., is_rewriting: bool = ..., problem: _Optional[str] = ...) -> None: ...
+    def __init__(self, root_key_id: _Optional[str] = ..., is_rewriting: _Optional[bool] = ..., problem: _Optional[str] = ...) -> None: ...
 
 class TransferRequest(_message.Message):
     __slots__ = ("partition", "all", "target")
@@ -1041,7 +1041,7 @@ class TransferRequest(_message.Message):
     partition: int
     all: bool
     target: str
-    def __init__(self, partition: _Optional[int] = ..., all: bool = ..., target: _Optional[str] = ...) -> None: ...
+    def __init__(self, partition: _Optional[int] = ..., all: _Optional[bool] = ..., target: _Optional[str] = ...) -> None: ...
 
 class TransferReply(_message.Message):
     __slots__ = ("transferred", "still_leading")
@@ -1061,7 +1061,7 @@ class RouterVersion(_message.Message):
     catalog_version: int
     level: int
     is_slow: bool
-    def __init__(self, router_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., level: _Optional[int] = ..., is_slow: bool = ...) -> None: ...
+    def __init__(self, router_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., level: _Optional[int] = ..., is_slow: _Optional[bool] = ...) -> None: ...
 
 class DroppedTable(_message.Message):
     __slots__ = ("table_id", "partition")
@@ -1079,7 +1079,7 @@ class IndexProgress(_message.Message):
     index_id: int
     partition: int
     backfilled: bool
-    def __init__(self, index_id: _Optional[int] = ..., partition: _Optional[int] = ..., backfilled: bool = ...) -> None: ...
+    def __init__(self, index_id: _Optional[int] = ..., partition: _Optional[int] = ..., backfilled: _Optional[bool] = ...) -> None: ...
 
 class SettledReplicas(_message.Message):
     __slots__ = ("partition", "replicas", "generation")
@@ -1160,7 +1160,7 @@ class NodeReport(_message.Message):
     disk: DiskReport
     is_relayed: bool
     purge_round: float
-    def __init__(self, node_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., routers: _Optional[_Iterable[_Union[RouterVersion, _Mapping]]] = ..., dropped: _Optional[_Iterable[_Union[DroppedTable, _Mapping]]] = ..., indexes: _Optional[_Iterable[_Union[IndexProgress, _Mapping]]] = ..., settled: _Optional[_Iterable[_Union[SettledReplicas, _Mapping]]] = ..., level: _Optional[int] = ..., streams: _Optional[_Iterable[_Union[StreamProgress, _Mapping]]] = ..., address: _Optional[str] = ..., holds_nothing: bool = ..., wants_to_leave: bool = ..., partition_bytes: _Optional[_Mapping[int, int]] = ..., cluster_id: _Optional[str] = ..., free_bytes: _Optional[int] = ..., root_key_id: _Optional[str] = ..., encrypting: _Optional[_Iterable[_Union[EncryptionProgress, _Mapping]]] = ..., purged_tables: _Optional[_Iterable[int]] = ..., splits: _Optional[_Iterable[_Union[_catalog_pb2.SetSplit, _Mapping]]] = ..., wanted_splits: _Optional[_Iterable[_Union[_catalog_pb2.SplitPartition, _Mapping]]] = ..., machine_id: _Optional[str] = ..., cpu_percent: _Optional[int] = ..., led: _Optional[_Iterable[_Union[LedPartition, _Mapping]]] = ..., disk: _Optional[_Union[DiskReport, _Mapping]] = ..., is_relayed: bool = ..., purge_round: _Optional[float] = ...) -> None: ...
+    def __init__(self, node_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., routers: _Optional[_Iterable[_Union[RouterVersion, _Mapping]]] = ..., dropped: _Optional[_Iterable[_Union[DroppedTable, _Mapping]]] = ..., indexes: _Optional[_Iterable[_Union[IndexProgress, _Mapping]]] = ..., settled: _Optional[_Iterable[_Union[SettledReplicas, _Mapping]]] = ..., level: _Optional[int] = ..., streams: _Optional[_Iterable[_Union[StreamProgress, _Mapping]]] = ..., address: _Optional[str] = ..., holds_nothing: _Optional[bool] = ..., wants_to_leave: _Optional[bool] = ..., partition_bytes: _Optional[_Mapping[int, int]] = ..., cluster_id: _Optional[str] = ..., free_bytes: _Optional[int] = ..., root_key_id: _Optional[str] = ..., encrypting: _Optional[_Iterable[_Union[EncryptionProgress, _Mapping]]] = ..., purged_tables: _Optional[_Iterable[int]] = ..., splits: _Optional[_Iterable[_Union[_catalog_pb2.SetSplit, _Mapping]]] = ..., wanted_splits: _Optional[_Iterable[_Union[_catalog_pb2.SplitPartition, _Mapping]]] = ..., machine_id: _Optional[str] = ..., cpu_percent: _Optional[int] = ..., led: _Optional[_Iterable[_Union[LedPartition, _Mapping]]] = ..., disk: _Optional[_Union[DiskReport, _Mapping]] = ..., is_relayed: _Optional[bool] = ..., purge_round: _Optional[float] = ...) -> None: ...
 
 class DiskReport(_message.Message):
     __slots__ = ("node_id", "file_system", "shortage")
@@ -1184,7 +1184,7 @@ class LedPartition(_message.Message):
     has_new_voter: bool
     copied_bytes: int
     entries_behind: int
-    def __init__(self, partition: _Optional[int] = ..., membership_index: _Optional[int] = ..., has_new_voter: bool = ..., copied_bytes: _Optional[int] = ..., entries_behind: _Optional[int] = ...) -> None: ...
+    def __init__(self, partition: _Optional[int] = ..., membership_index: _Optional[int] = ..., has_new_voter: _Optional[bool] = ..., copied_bytes: _Optional[int] = ..., entries_behind: _Optional[int] = ...) -> None: ...
 
 class EncryptionProgress(_message.Message):
     __slots__ = ("table_id", "partition")
@@ -1204,7 +1204,7 @@ class NodeReportReply(_message.Message):
     catalog: _catalog_pb2.Catalog
     disks: _containers.RepeatedCompositeFieldContainer[DiskReport]
     purge_round: float
-    def __init__(self, accepted: bool = ..., catalog: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ..., disks: _Optional[_Iterable[_Union[DiskReport, _Mapping]]] = ..., purge_round: _Optional[float] = ...) -> None: ...
+    def __init__(self, accepted: _Optional[bool] = ..., catalog: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ..., disks: _Optional[_Iterable[_Union[DiskReport, _Mapping]]] = ..., purge_round: _Optional[float] = ...) -> None: ...
 
 class SweepRequest(_message.Message):
     __slots__ = ("partitions",)
@@ -1230,7 +1230,7 @@ class TuneReply(_message.Message):
     LEADER_FIELD_NUMBER: _ClassVar[int]
     accepted: bool
     leader: str
-    def __init__(self, accepted: bool = ..., leader: _Optional[str] = ...) -> None: ...
+    def __init__(self, accepted: _Optional[bool] = ..., leader: _Optional[str] = ...) -> None: ...
 
 class IndexDelayRequest(_message.Message):
     __slots__ = ("index_delay_ms",)
@@ -1244,7 +1244,7 @@ class IndexDelayReply(_message.Message):
     LEADER_FIELD_NUMBER: _ClassVar[int]
     accepted: bool
     leader: str
-    def __init__(self, accepted: bool = ..., leader: _Optional[str] = ...) -> None: ...
+    def __init__(self, accepted: _Optional[bool] = ..., leader: _Optional[str] = ...) -> None: ...
 
 class MoveRequest(_message.Message):
     __slots__ = ("partition", "target_replicas")
@@ -1262,7 +1262,7 @@ class MoveReply(_message.Message):
     accepted: bool
     leader: str
     reason: str
-    def __init__(self, accepted: bool = ..., leader: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
+    def __init__(self, accepted: _Optional[bool] = ..., leader: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class SplitRequest(_message.Message):
     __slots__ = ("partition", "first_hash")
@@ -1282,7 +1282,7 @@ class SplitReply(_message.Message):
     leader: str
     reason: str
     child: int
-    def __init__(self, accepted: bool = ..., leader: _Optional[str] = ..., reason: _Optional[str] = ..., child: _Optional[int] = ...) -> None: ...
+    def __init__(self, accepted: _Optional[bool] = ..., leader: _Optional[str] = ..., reason: _Optional[str] = ..., child: _Optional[int] = ...) -> None: ...
 
 class JoinRequest(_message.Message):
     __slots__ = ("node", "cluster_id", "level", "forwarded_by")
@@ -1306,7 +1306,7 @@ class NodeReply(_message.Message):
     leader: str
     reason: str
     layout: _catalog_pb2.Catalog
-    def __init__(self, accepted: bool = ..., leader: _Optional[str] = ..., reason: _Optional[str] = ..., layout: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ...) -> None: ...
+    def __init__(self, accepted: _Optional[bool] = ..., leader: _Optional[str] = ..., reason: _Optional[str] = ..., layout: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ...) -> None: ...
 
 class FinishUpgradeRequest(_message.Message):
     __slots__ = ("without",)
@@ -1324,7 +1324,7 @@ class FinishUpgradeReply(_message.Message):
     leader: str
     reason: str
     level: int
-    def __init__(self, accepted: bool = ..., leader: _Optional[str] = ..., reason: _Optional[str] = ..., level: _Optional[int] = ...) -> None: ...
+    def __init__(self, accepted: _Optional[bool] = ..., leader: _Optional[str] = ..., reason: _Optional[str] = ..., level: _Optional[int] = ...) -> None: ...
 
 class TransactionsRequest(_message.Message):
     __slots__ = ()
@@ -1418,7 +1418,7 @@ class RelayHello(_message.Message):
     target: str
     method: str
     is_relayed: bool
-    def __init__(self, sender: _Optional[str] = ..., cluster_id: _Optional[str] = ..., target: _Optional[str] = ..., method: _Optional[str] = ..., is_relayed: bool = ...) -> None: ...
+    def __init__(self, sender: _Optional[str] = ..., cluster_id: _Optional[str] = ..., target: _Optional[str] = ..., method: _Optional[str] = ..., is_relayed: _Optional[bool] = ...) -> None: ...
 
 class RelayFrame(_message.Message):
     __slots__ = ("hello", "body")

@@ -55,7 +55,7 @@ class DaxStatus(_message.Message):
     connections: int
     attribute_lists: int
     level: int
-    def __init__(self, cluster_id: _Optional[str] = ..., node_id: _Optional[str] = ..., leader_id: _Optional[str] = ..., epoch: _Optional[int] = ..., is_caching: bool = ..., live_nodes: _Optional[_Iterable[str]] = ..., items: _Optional[_Union[DaxCacheStatus, _Mapping]] = ..., queries: _Optional[_Union[DaxCacheStatus, _Mapping]] = ..., connections: _Optional[int] = ..., attribute_lists: _Optional[int] = ..., level: _Optional[int] = ...) -> None: ...
+    def __init__(self, cluster_id: _Optional[str] = ..., node_id: _Optional[str] = ..., leader_id: _Optional[str] = ..., epoch: _Optional[int] = ..., is_caching: _Optional[bool] = ..., live_nodes: _Optional[_Iterable[str]] = ..., items: _Optional[_Union[DaxCacheStatus, _Mapping]] = ..., queries: _Optional[_Union[DaxCacheStatus, _Mapping]] = ..., connections: _Optional[int] = ..., attribute_lists: _Optional[int] = ..., level: _Optional[int] = ...) -> None: ...
 
 class DaxFrame(_message.Message):
     __slots__ = ("messages",)
@@ -85,7 +85,7 @@ class DaxMessage(_message.Message):
     invalidation: DaxInvalidation
     update: DaxUpdate
     reply: DaxReply
-    def __init__(self, hello: _Optional[_Union[DaxHello, _Mapping]] = ..., ping: _Optional[_Union[DaxPing, _Mapping]] = ..., acknowledged: _Optional[int] = ..., request: _Optional[_Union[DaxRequest, _Mapping]] = ..., goodbye: bool = ..., welcome: _Optional[_Union[DaxWelcome, _Mapping]] = ..., grant: _Optional[_Union[DaxGrant, _Mapping]] = ..., invalidation: _Optional[_Union[DaxInvalidation, _Mapping]] = ..., update: _Optional[_Union[DaxUpdate, _Mapping]] = ..., reply: _Optional[_Union[DaxReply, _Mapping]] = ...) -> None: ...
+    def __init__(self, hello: _Optional[_Union[DaxHello, _Mapping]] = ..., ping: _Optional[_Union[DaxPing, _Mapping]] = ..., acknowledged: _Optional[int] = ..., request: _Optional[_Union[DaxRequest, _Mapping]] = ..., goodbye: _Optional[bool] = ..., welcome: _Optional[_Union[DaxWelcome, _Mapping]] = ..., grant: _Optional[_Union[DaxGrant, _Mapping]] = ..., invalidation: _Optional[_Union[DaxInvalidation, _Mapping]] = ..., update: _Optional[_Union[DaxUpdate, _Mapping]] = ..., reply: _Optional[_Union[DaxReply, _Mapping]] = ...) -> None: ...
 
 class DaxHello(_message.Message):
     __slots__ = ("cluster_id", "node_id", "epoch", "member")
@@ -117,7 +117,7 @@ class DaxPing(_message.Message):
     sent_s: float
     granted_s: float
     is_draining: bool
-    def __init__(self, sent_s: _Optional[float] = ..., granted_s: _Optional[float] = ..., is_draining: bool = ...) -> None: ...
+    def __init__(self, sent_s: _Optional[float] = ..., granted_s: _Optional[float] = ..., is_draining: _Optional[bool] = ...) -> None: ...
 
 class DaxGrant(_message.Message):
     __slots__ = ("sent_s", "granted_s", "lease_s", "live_nodes")
@@ -139,7 +139,7 @@ class DaxInvalidation(_message.Message):
     sequence: int
     keys: _containers.RepeatedScalarFieldContainer[bytes]
     is_flush: bool
-    def __init__(self, sequence: _Optional[int] = ..., keys: _Optional[_Iterable[bytes]] = ..., is_flush: bool = ...) -> None: ...
+    def __init__(self, sequence: _Optional[int] = ..., keys: _Optional[_Iterable[bytes]] = ..., is_flush: _Optional[bool] = ...) -> None: ...
 
 class DaxEntry(_message.Message):
     __slots__ = ("key", "value", "age_s", "is_being_written")
@@ -151,7 +151,7 @@ class DaxEntry(_message.Message):
     value: bytes
     age_s: float
     is_being_written: bool
-    def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., age_s: _Optional[float] = ..., is_being_written: bool = ...) -> None: ...
+    def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., age_s: _Optional[float] = ..., is_being_written: _Optional[bool] = ...) -> None: ...
 
 class DaxUpdate(_message.Message):
     __slots__ = ("entries", "settled")
@@ -199,4 +199,4 @@ class DaxReply(_message.Message):
     is_confirmed: bool
     entries: _containers.RepeatedCompositeFieldContainer[DaxEntry]
     uncached: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, id: _Optional[int] = ..., is_confirmed: bool = ..., entries: _Optional[_Iterable[_Union[DaxEntry, _Mapping]]] = ..., uncached: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., is_confirmed: _Optional[bool] = ..., entries: _Optional[_Iterable[_Union[DaxEntry, _Mapping]]] = ..., uncached: _Optional[_Iterable[bytes]] = ...) -> None: ...

@@ -36,7 +36,7 @@ class LinkFault(_message.Message):
     loss_percent: float
     bytes_per_s: int
     reset: bool
-    def __init__(self, peer: _Optional[str] = ..., router: _Optional[str] = ..., direction: _Optional[_Union[FaultDirection, str]] = ..., cut: bool = ..., latency_ms: _Optional[int] = ..., jitter_ms: _Optional[int] = ..., loss_percent: _Optional[float] = ..., bytes_per_s: _Optional[int] = ..., reset: bool = ...) -> None: ...
+    def __init__(self, peer: _Optional[str] = ..., router: _Optional[str] = ..., direction: _Optional[_Union[FaultDirection, str]] = ..., cut: _Optional[bool] = ..., latency_ms: _Optional[int] = ..., jitter_ms: _Optional[int] = ..., loss_percent: _Optional[float] = ..., bytes_per_s: _Optional[int] = ..., reset: _Optional[bool] = ...) -> None: ...
 
 class MachineFault(_message.Message):
     __slots__ = ("sync_delay_ms", "sync_fails", "disk_full", "clock_offset_ms", "clock_drift_ppm", "stall_ms", "pause_ms", "kill", "file_bytes_max", "reads_hang")
@@ -60,7 +60,7 @@ class MachineFault(_message.Message):
     kill: bool
     file_bytes_max: int
     reads_hang: bool
-    def __init__(self, sync_delay_ms: _Optional[int] = ..., sync_fails: bool = ..., disk_full: bool = ..., clock_offset_ms: _Optional[int] = ..., clock_drift_ppm: _Optional[int] = ..., stall_ms: _Optional[int] = ..., pause_ms: _Optional[int] = ..., kill: bool = ..., file_bytes_max: _Optional[int] = ..., reads_hang: bool = ...) -> None: ...
+    def __init__(self, sync_delay_ms: _Optional[int] = ..., sync_fails: _Optional[bool] = ..., disk_full: _Optional[bool] = ..., clock_offset_ms: _Optional[int] = ..., clock_drift_ppm: _Optional[int] = ..., stall_ms: _Optional[int] = ..., pause_ms: _Optional[int] = ..., kill: _Optional[bool] = ..., file_bytes_max: _Optional[int] = ..., reads_hang: _Optional[bool] = ...) -> None: ...
 
 class FaultRule(_message.Message):
     __slots__ = ("id", "ttl_ms", "link", "machine")
@@ -80,7 +80,7 @@ class SetFaultsRequest(_message.Message):
     KEEP_FIELD_NUMBER: _ClassVar[int]
     rules: _containers.RepeatedCompositeFieldContainer[FaultRule]
     keep: bool
-    def __init__(self, rules: _Optional[_Iterable[_Union[FaultRule, _Mapping]]] = ..., keep: bool = ...) -> None: ...
+    def __init__(self, rules: _Optional[_Iterable[_Union[FaultRule, _Mapping]]] = ..., keep: _Optional[bool] = ...) -> None: ...
 
 class ClearFaultsRequest(_message.Message):
     __slots__ = ("ids",)

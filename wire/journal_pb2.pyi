@@ -41,7 +41,7 @@ class JournalHead(_message.Message):
     is_sealed: bool
     is_complete: bool
     is_open: bool
-    def __init__(self, promised: _Optional[int] = ..., last: _Optional[_Union[SlotBallot, _Mapping]] = ..., chosen: _Optional[_Union[SlotBallot, _Mapping]] = ..., applied_slot: _Optional[int] = ..., trimmed_slot: _Optional[int] = ..., erased_slot: _Optional[int] = ..., size_bytes: _Optional[int] = ..., forgotten_slot: _Optional[int] = ..., base_time: _Optional[int] = ..., is_sealed: bool = ..., is_complete: bool = ..., is_open: bool = ...) -> None: ...
+    def __init__(self, promised: _Optional[int] = ..., last: _Optional[_Union[SlotBallot, _Mapping]] = ..., chosen: _Optional[_Union[SlotBallot, _Mapping]] = ..., applied_slot: _Optional[int] = ..., trimmed_slot: _Optional[int] = ..., erased_slot: _Optional[int] = ..., size_bytes: _Optional[int] = ..., forgotten_slot: _Optional[int] = ..., base_time: _Optional[int] = ..., is_sealed: _Optional[bool] = ..., is_complete: _Optional[bool] = ..., is_open: _Optional[bool] = ...) -> None: ...
 
 class ForgottenWrites(_message.Message):
     __slots__ = ("slot", "issued_at")
@@ -85,7 +85,7 @@ class JournalRead(_message.Message):
     after_slot: int
     until_slot: int
     with_bodies: bool
-    def __init__(self, after_slot: _Optional[int] = ..., until_slot: _Optional[int] = ..., with_bodies: bool = ...) -> None: ...
+    def __init__(self, after_slot: _Optional[int] = ..., until_slot: _Optional[int] = ..., with_bodies: _Optional[bool] = ...) -> None: ...
 
 class JournalRequest(_message.Message):
     __slots__ = ("member_id", "open", "close", "prepare", "accept", "read", "seals", "news")
@@ -105,7 +105,7 @@ class JournalRequest(_message.Message):
     read: JournalRead
     seals: bool
     news: JournalHead
-    def __init__(self, member_id: _Optional[int] = ..., open: bool = ..., close: bool = ..., prepare: _Optional[int] = ..., accept: _Optional[_Union[JournalEntry, _Mapping]] = ..., read: _Optional[_Union[JournalRead, _Mapping]] = ..., seals: bool = ..., news: _Optional[_Union[JournalHead, _Mapping]] = ...) -> None: ...
+    def __init__(self, member_id: _Optional[int] = ..., open: _Optional[bool] = ..., close: _Optional[bool] = ..., prepare: _Optional[int] = ..., accept: _Optional[_Union[JournalEntry, _Mapping]] = ..., read: _Optional[_Union[JournalRead, _Mapping]] = ..., seals: _Optional[bool] = ..., news: _Optional[_Union[JournalHead, _Mapping]] = ...) -> None: ...
 
 class JournalReply(_message.Message):
     __slots__ = ("head", "is_refused", "entries", "until_slot")
@@ -117,7 +117,7 @@ class JournalReply(_message.Message):
     is_refused: bool
     entries: _containers.RepeatedCompositeFieldContainer[JournalEntry]
     until_slot: int
-    def __init__(self, head: _Optional[_Union[JournalHead, _Mapping]] = ..., is_refused: bool = ..., entries: _Optional[_Iterable[_Union[JournalEntry, _Mapping]]] = ..., until_slot: _Optional[int] = ...) -> None: ...
+    def __init__(self, head: _Optional[_Union[JournalHead, _Mapping]] = ..., is_refused: _Optional[bool] = ..., entries: _Optional[_Iterable[_Union[JournalEntry, _Mapping]]] = ..., until_slot: _Optional[int] = ...) -> None: ...
 
 class Submission(_message.Message):
     __slots__ = ("table_name", "receiver_id", "origin_seat", "writes", "after_slot", "failed_ballot", "patience_ms", "time_left_ms")
@@ -149,7 +149,7 @@ class SubmissionReply(_message.Message):
     ballot: int
     chosen: SlotBallot
     is_serving: bool
-    def __init__(self, results: _Optional[_Iterable[_Union[_data_pb2.Result, _Mapping]]] = ..., ballot: _Optional[int] = ..., chosen: _Optional[_Union[SlotBallot, _Mapping]] = ..., is_serving: bool = ...) -> None: ...
+    def __init__(self, results: _Optional[_Iterable[_Union[_data_pb2.Result, _Mapping]]] = ..., ballot: _Optional[int] = ..., chosen: _Optional[_Union[SlotBallot, _Mapping]] = ..., is_serving: _Optional[bool] = ...) -> None: ...
 
 class Trial(_message.Message):
     __slots__ = ("writes", "bytes_max")

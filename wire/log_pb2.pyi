@@ -38,7 +38,7 @@ class Mutation(_message.Message):
     is_expiry: bool
     is_verdict: bool
     merge: _data_pb2.Merge
-    def __init__(self, table_id: _Optional[int] = ..., key: _Optional[bytes] = ..., item: _Optional[bytes] = ..., deleted: bool = ..., request_id: _Optional[bytes] = ..., local_writes: _Optional[_Iterable[_Union[LocalWrite, _Mapping]]] = ..., index_changes: _Optional[_Iterable[_Union[IndexChange, _Mapping]]] = ..., rows: _Optional[_Union[_data_pb2.Rows, _Mapping]] = ..., vote: _Optional[_Union[TransactionVote, _Mapping]] = ..., end: _Optional[_Union[TransactionEnd, _Mapping]] = ..., applied_everywhere: _Optional[_Iterable[bytes]] = ..., is_expiry: bool = ..., is_verdict: bool = ..., merge: _Optional[_Union[_data_pb2.Merge, _Mapping]] = ...) -> None: ...
+    def __init__(self, table_id: _Optional[int] = ..., key: _Optional[bytes] = ..., item: _Optional[bytes] = ..., deleted: _Optional[bool] = ..., request_id: _Optional[bytes] = ..., local_writes: _Optional[_Iterable[_Union[LocalWrite, _Mapping]]] = ..., index_changes: _Optional[_Iterable[_Union[IndexChange, _Mapping]]] = ..., rows: _Optional[_Union[_data_pb2.Rows, _Mapping]] = ..., vote: _Optional[_Union[TransactionVote, _Mapping]] = ..., end: _Optional[_Union[TransactionEnd, _Mapping]] = ..., applied_everywhere: _Optional[_Iterable[bytes]] = ..., is_expiry: _Optional[bool] = ..., is_verdict: _Optional[bool] = ..., merge: _Optional[_Union[_data_pb2.Merge, _Mapping]] = ...) -> None: ...
 
 class TransactionVote(_message.Message):
     __slots__ = ("id", "partitions", "writes", "checks", "token", "answer")
@@ -126,7 +126,7 @@ class LocalWrite(_message.Message):
     key: bytes
     value: bytes
     deleted: bool
-    def __init__(self, index_id: _Optional[int] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., deleted: bool = ...) -> None: ...
+    def __init__(self, index_id: _Optional[int] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., deleted: _Optional[bool] = ...) -> None: ...
 
 class IndexChange(_message.Message):
     __slots__ = ("index_id", "key", "item", "deleted", "target", "sequence", "is_encrypted")
@@ -144,7 +144,7 @@ class IndexChange(_message.Message):
     target: int
     sequence: int
     is_encrypted: bool
-    def __init__(self, index_id: _Optional[int] = ..., key: _Optional[bytes] = ..., item: _Optional[bytes] = ..., deleted: bool = ..., target: _Optional[int] = ..., sequence: _Optional[int] = ..., is_encrypted: bool = ...) -> None: ...
+    def __init__(self, index_id: _Optional[int] = ..., key: _Optional[bytes] = ..., item: _Optional[bytes] = ..., deleted: _Optional[bool] = ..., target: _Optional[int] = ..., sequence: _Optional[int] = ..., is_encrypted: _Optional[bool] = ...) -> None: ...
 
 class BeginIndex(_message.Message):
     __slots__ = ("table_id", "index", "backfill", "partition_key", "sort_key")
@@ -158,7 +158,7 @@ class BeginIndex(_message.Message):
     backfill: bool
     partition_key: _catalog_pb2.KeyAttribute
     sort_key: _catalog_pb2.KeyAttribute
-    def __init__(self, table_id: _Optional[int] = ..., index: _Optional[_Union[_catalog_pb2.Index, _Mapping]] = ..., backfill: bool = ..., partition_key: _Optional[_Union[_catalog_pb2.KeyAttribute, _Mapping]] = ..., sort_key: _Optional[_Union[_catalog_pb2.KeyAttribute, _Mapping]] = ...) -> None: ...
+    def __init__(self, table_id: _Optional[int] = ..., index: _Optional[_Union[_catalog_pb2.Index, _Mapping]] = ..., backfill: _Optional[bool] = ..., partition_key: _Optional[_Union[_catalog_pb2.KeyAttribute, _Mapping]] = ..., sort_key: _Optional[_Union[_catalog_pb2.KeyAttribute, _Mapping]] = ...) -> None: ...
 
 class Backfill(_message.Message):
     __slots__ = ("cursor", "done", "done_sequence")
@@ -168,7 +168,7 @@ class Backfill(_message.Message):
     cursor: bytes
     done: bool
     done_sequence: int
-    def __init__(self, cursor: _Optional[bytes] = ..., done: bool = ..., done_sequence: _Optional[int] = ...) -> None: ...
+    def __init__(self, cursor: _Optional[bytes] = ..., done: _Optional[bool] = ..., done_sequence: _Optional[int] = ...) -> None: ...
 
 class BackfillStep(_message.Message):
     __slots__ = ("index_id", "cursor", "done", "index_changes")
@@ -180,7 +180,7 @@ class BackfillStep(_message.Message):
     cursor: bytes
     done: bool
     index_changes: _containers.RepeatedCompositeFieldContainer[IndexChange]
-    def __init__(self, index_id: _Optional[int] = ..., cursor: _Optional[bytes] = ..., done: bool = ..., index_changes: _Optional[_Iterable[_Union[IndexChange, _Mapping]]] = ...) -> None: ...
+    def __init__(self, index_id: _Optional[int] = ..., cursor: _Optional[bytes] = ..., done: _Optional[bool] = ..., index_changes: _Optional[_Iterable[_Union[IndexChange, _Mapping]]] = ...) -> None: ...
 
 class OutboxTrim(_message.Message):
     __slots__ = ("target", "sequences")
@@ -226,7 +226,7 @@ class Split(_message.Message):
     index: int
     hybrid_time: int
     child_exists: bool
-    def __init__(self, child: _Optional[int] = ..., first_hash: _Optional[bytes] = ..., end: _Optional[bytes] = ..., parent_first_hash: _Optional[bytes] = ..., voters: _Optional[_Iterable[str]] = ..., term: _Optional[int] = ..., index: _Optional[int] = ..., hybrid_time: _Optional[int] = ..., child_exists: bool = ...) -> None: ...
+    def __init__(self, child: _Optional[int] = ..., first_hash: _Optional[bytes] = ..., end: _Optional[bytes] = ..., parent_first_hash: _Optional[bytes] = ..., voters: _Optional[_Iterable[str]] = ..., term: _Optional[int] = ..., index: _Optional[int] = ..., hybrid_time: _Optional[int] = ..., child_exists: _Optional[bool] = ...) -> None: ...
 
 class LineageRecord(_message.Message):
     __slots__ = ("first_hash", "end", "parent", "birth_time", "waits_for_parent", "children")
@@ -242,7 +242,7 @@ class LineageRecord(_message.Message):
     birth_time: int
     waits_for_parent: bool
     children: _containers.RepeatedCompositeFieldContainer[Split]
-    def __init__(self, first_hash: _Optional[bytes] = ..., end: _Optional[bytes] = ..., parent: _Optional[int] = ..., birth_time: _Optional[int] = ..., waits_for_parent: bool = ..., children: _Optional[_Iterable[_Union[Split, _Mapping]]] = ...) -> None: ...
+    def __init__(self, first_hash: _Optional[bytes] = ..., end: _Optional[bytes] = ..., parent: _Optional[int] = ..., birth_time: _Optional[int] = ..., waits_for_parent: _Optional[bool] = ..., children: _Optional[_Iterable[_Union[Split, _Mapping]]] = ...) -> None: ...
 
 class DropTable(_message.Message):
     __slots__ = ("table_id",)
@@ -258,7 +258,7 @@ class EncryptTable(_message.Message):
     table_id: int
     partition_key_type: _catalog_pb2.KeyType
     is_final: bool
-    def __init__(self, table_id: _Optional[int] = ..., partition_key_type: _Optional[_Union[_catalog_pb2.KeyType, str]] = ..., is_final: bool = ...) -> None: ...
+    def __init__(self, table_id: _Optional[int] = ..., partition_key_type: _Optional[_Union[_catalog_pb2.KeyType, str]] = ..., is_final: _Optional[bool] = ...) -> None: ...
 
 class StreamCommand(_message.Message):
     __slots__ = ("stream_id", "open", "roll_over", "close", "trim", "drop", "has_base", "horizon", "seal", "pause", "resume", "shard_start")
@@ -286,7 +286,7 @@ class StreamCommand(_message.Message):
     pause: bool
     resume: bool
     shard_start: int
-    def __init__(self, stream_id: _Optional[int] = ..., open: _Optional[_Union[_data_pb2.StreamShards, _Mapping]] = ..., roll_over: _Optional[int] = ..., close: bool = ..., trim: _Optional[int] = ..., drop: bool = ..., has_base: bool = ..., horizon: _Optional[int] = ..., seal: bool = ..., pause: bool = ..., resume: bool = ..., shard_start: _Optional[int] = ...) -> None: ...
+    def __init__(self, stream_id: _Optional[int] = ..., open: _Optional[_Union[_data_pb2.StreamShards, _Mapping]] = ..., roll_over: _Optional[int] = ..., close: _Optional[bool] = ..., trim: _Optional[int] = ..., drop: _Optional[bool] = ..., has_base: _Optional[bool] = ..., horizon: _Optional[int] = ..., seal: _Optional[bool] = ..., pause: _Optional[bool] = ..., resume: _Optional[bool] = ..., shard_start: _Optional[int] = ...) -> None: ...
 
 class LogEntry(_message.Message):
     __slots__ = ("version", "hybrid_time", "mutations", "drop_tables", "catalog_commands", "begin_indexes", "backfill_steps", "outbox_trims", "feeds", "answers", "is_plain", "stream_commands", "encrypt_tables", "split", "target_splits", "parent_delivered", "comparison_ids")
@@ -324,4 +324,4 @@ class LogEntry(_message.Message):
     target_splits: _containers.RepeatedCompositeFieldContainer[TargetSplit]
     parent_delivered: bool
     comparison_ids: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, version: _Optional[int] = ..., hybrid_time: _Optional[int] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., drop_tables: _Optional[_Iterable[_Union[DropTable, _Mapping]]] = ..., catalog_commands: _Optional[_Iterable[_Union[_catalog_pb2.CatalogCommand, _Mapping]]] = ..., begin_indexes: _Optional[_Iterable[_Union[BeginIndex, _Mapping]]] = ..., backfill_steps: _Optional[_Iterable[_Union[BackfillStep, _Mapping]]] = ..., outbox_trims: _Optional[_Iterable[_Union[OutboxTrim, _Mapping]]] = ..., feeds: _Optional[_Iterable[_Union[IndexFeed, _Mapping]]] = ..., answers: _Optional[_Iterable[_Union[RememberedAnswer, _Mapping]]] = ..., is_plain: bool = ..., stream_commands: _Optional[_Iterable[_Union[StreamCommand, _Mapping]]] = ..., encrypt_tables: _Optional[_Iterable[_Union[EncryptTable, _Mapping]]] = ..., split: _Optional[_Union[Split, _Mapping]] = ..., target_splits: _Optional[_Iterable[_Union[TargetSplit, _Mapping]]] = ..., parent_delivered: bool = ..., comparison_ids: _Optional[_Iterable[int]] = ...) -> None: ...
+    def __init__(self, version: _Optional[int] = ..., hybrid_time: _Optional[int] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., drop_tables: _Optional[_Iterable[_Union[DropTable, _Mapping]]] = ..., catalog_commands: _Optional[_Iterable[_Union[_catalog_pb2.CatalogCommand, _Mapping]]] = ..., begin_indexes: _Optional[_Iterable[_Union[BeginIndex, _Mapping]]] = ..., backfill_steps: _Optional[_Iterable[_Union[BackfillStep, _Mapping]]] = ..., outbox_trims: _Optional[_Iterable[_Union[OutboxTrim, _Mapping]]] = ..., feeds: _Optional[_Iterable[_Union[IndexFeed, _Mapping]]] = ..., answers: _Optional[_Iterable[_Union[RememberedAnswer, _Mapping]]] = ..., is_plain: _Optional[bool] = ..., stream_commands: _Optional[_Iterable[_Union[StreamCommand, _Mapping]]] = ..., encrypt_tables: _Optional[_Iterable[_Union[EncryptTable, _Mapping]]] = ..., split: _Optional[_Union[Split, _Mapping]] = ..., target_splits: _Optional[_Iterable[_Union[TargetSplit, _Mapping]]] = ..., parent_delivered: _Optional[bool] = ..., comparison_ids: _Optional[_Iterable[int]] = ...) -> None: ...

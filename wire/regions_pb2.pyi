@@ -32,7 +32,7 @@ class RegionRequest(_message.Message):
     body: bytes
     timeout_ms: int
     is_from_elsewhere: bool
-    def __init__(self, hello: _Optional[_Union[RegionHello, _Mapping]] = ..., id: _Optional[int] = ..., source: _Optional[str] = ..., target: _Optional[str] = ..., method: _Optional[str] = ..., body: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., is_from_elsewhere: bool = ...) -> None: ...
+    def __init__(self, hello: _Optional[_Union[RegionHello, _Mapping]] = ..., id: _Optional[int] = ..., source: _Optional[str] = ..., target: _Optional[str] = ..., method: _Optional[str] = ..., body: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., is_from_elsewhere: _Optional[bool] = ...) -> None: ...
 
 class RegionError(_message.Message):
     __slots__ = ("code", "message", "status", "members")

@@ -52,7 +52,7 @@ class RaftMessage(_message.Message):
     log_checksum: int
     committed: CommittedEntry
     missing_since_ms: int
-    def __init__(self, group: _Optional[int] = ..., kind: _Optional[int] = ..., term: _Optional[int] = ..., index: _Optional[int] = ..., log_term: _Optional[int] = ..., commit_index: _Optional[int] = ..., sequence: _Optional[int] = ..., flag: bool = ..., sent_at: _Optional[float] = ..., payloads: _Optional[_Iterable[bytes]] = ..., entry_terms: _Optional[_Iterable[int]] = ..., chunk: _Optional[bytes] = ..., checksum: _Optional[int] = ..., membership: _Optional[_Union[Membership, _Mapping]] = ..., log_checksum: _Optional[int] = ..., committed: _Optional[_Union[CommittedEntry, _Mapping]] = ..., missing_since_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, group: _Optional[int] = ..., kind: _Optional[int] = ..., term: _Optional[int] = ..., index: _Optional[int] = ..., log_term: _Optional[int] = ..., commit_index: _Optional[int] = ..., sequence: _Optional[int] = ..., flag: _Optional[bool] = ..., sent_at: _Optional[float] = ..., payloads: _Optional[_Iterable[bytes]] = ..., entry_terms: _Optional[_Iterable[int]] = ..., chunk: _Optional[bytes] = ..., checksum: _Optional[int] = ..., membership: _Optional[_Union[Membership, _Mapping]] = ..., log_checksum: _Optional[int] = ..., committed: _Optional[_Union[CommittedEntry, _Mapping]] = ..., missing_since_ms: _Optional[int] = ...) -> None: ...
 
 class CommittedEntry(_message.Message):
     __slots__ = ("index", "term", "checksum", "write_time", "next_write_time")
@@ -123,7 +123,7 @@ class PeerAck(_message.Message):
     reason: str
     epoch: int
     level: int
-    def __init__(self, accepted: bool = ..., reason: _Optional[str] = ..., epoch: _Optional[int] = ..., level: _Optional[int] = ...) -> None: ...
+    def __init__(self, accepted: _Optional[bool] = ..., reason: _Optional[str] = ..., epoch: _Optional[int] = ..., level: _Optional[int] = ...) -> None: ...
 
 class PartitionFrame(_message.Message):
     __slots__ = ("sender", "messages", "via", "first_directories")
