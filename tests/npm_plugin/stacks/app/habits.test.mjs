@@ -1,5 +1,6 @@
 import { once } from "node:events";
 import supertest from "supertest";
+import { cluster } from "trizone-test";
 import app from "./habits.cjs";
 import store from "./stores/v3.cjs";
 
@@ -11,6 +12,7 @@ describe("old data", () => {
   test("a write is not awaited", () => app.forget("b"));
 
   test("a stale read does not miss what a hook has stored", async () => {
+    await cluster.settle();
     await app.copy("a", "b");
     expect(await amountOf("b")).toBe(1);
   });
