@@ -28,9 +28,9 @@ def package(npm_packages: Callable[[Path], Path], tmp_path_factory: pytest.TempP
 def project(
     request: pytest.FixtureRequest, package: Path, npm_packages: Callable[[Path], Path], tmp_path: Path
 ) -> Project:
-    """With the indirect parameter "oldest", the project has jest 29, vitest 3 and TypeScript 5.
+    """The project has the latest runners, or with the indirect parameter "oldest" jest 29, vitest 3 and TypeScript 5.
 
-    With "stacks", it is the application of that directory.
+    With "stacks", it is the application of that directory. That has vitest 4, so each supported major version is run.
     """
     name = getattr(request, "param", "newest")
     installed = npm_packages(HERE if name == "newest" else HERE / name)

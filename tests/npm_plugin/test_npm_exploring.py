@@ -118,9 +118,9 @@ def test_explore_finds_bugs_in_jest_and_vitest_suites_and_lists_the_tests_it_ski
 @pytest.mark.parametrize(
     ("store", "entry", "runner"),
     [
-        ("v3", "fields", "jest-esm"),
+        ("v3", "fields", "jest-commonjs"),
         ("document", "express", "vitest"),
-        ("v2", "nest", "jest-commonjs"),
+        ("v2", "nest", "jest-esm"),
         ("electrodb", "fastify", "vitest"),
         ("dynamoose", "direct", "jest-commonjs"),
     ],
@@ -225,7 +225,7 @@ def test_marks_in_test_code_change_neither_its_result_nor_its_lines(project):
     ).splitlines()
     assert (marked, len(json.loads(plain))) == (plain, 15)
     # The others are built in, or are test code because they have marks themselves.
-    assert calls == "who"
+    assert calls == "add,who"
 
 
 def test_explore_command_reruns_a_nodejs_script_with_faults_and_reports_its_error(project):

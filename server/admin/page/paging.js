@@ -34,7 +34,7 @@ export function continuation(operation, response) {
 
 // Yields each response of a paged operation.
 export async function* pagesOf(call, operation, request) {
-  for (let position = {}; position; ) {
+  for (let position = {}; position;) {
     const response = await call(operation, { ...request, ...position });
     yield response;
     position = continuation(operation, response);
