@@ -13,7 +13,7 @@ BUILD := $(VENV)/.installed-build
 INSTALL = $(BIN)/python -P scripts/setup_packages.py --use-pep517 --constraint requirements.lock
 
 .PHONY: setup help up status down raft compile clean test test-unit test-slow npm-packages test-programs test-compiled \
-	test-python check check-javascript javascript-tools format sim soak matrix pairs model mutants up-compose engine \
+	check check-javascript javascript-tools format sim soak matrix pairs model mutants up-compose engine \
 	test-compose test-kubernetes stubs api-support settings cli-reference fault-reference kustomize wheel release \
 	wheels-check chaos-page bench \
 	bench-backups bench-checkers bench-dax bench-functions bench-goals bench-membership bench-page bench-paired \
@@ -30,10 +30,12 @@ help: ## List the targets. Many pass ARGS="..." on to their command
 		$(firstword $(MAKEFILE_LIST))
 
 # Check the Python version first. pip would also reject a wrong one, but would leave an unusable venv behind.
+# The venv module would keep the links to an earlier Python, so they are removed.
 $(STAMP): pyproject.toml requirements.lock $(wildcard client/pyproject.toml)
 	@for python in $(PYTHONS); do \
 		$$python -c 'import sys; sys.exit(sys.version_info[:2] != (3, 14))' 2>/dev/null || continue; \
 		echo "setting up $(VENV) (first run only; this takes a few minutes)"; \
+		rm -f $(BIN)/python $(BIN)/python3*; \
 		$$python -m venv $(VENV) >/dev/null 2>&1 && exit 0; \
 		rm -rf $(VENV); \
 	done; \
@@ -98,7 +100,7 @@ npm-packages: $(TESTS)
 	@$(BIN)/python tests/support/npm_packages.py tests/access/simulator tests/clients/dynamodb_admin tests/clients/javascript tests/clients/javascript_dax tests/console/browser tests/npm_plugin tests/npm_plugin/oldest tests/npm_plugin/stacks
 
 # Install OpenTofu with the AWS provider, grpcurl, nginx and SeaweedFS from conda-forge, if micromamba is available,
-# and the packages of a project that pins aioboto3.
+# and the packages of the user projects that the pytest plugin is tested in.
 test-programs: $(TESTS)
 	@$(BIN)/python tests/support/third_party_programs.py
 	@$(BIN)/python tests/support/built_wheels.py
@@ -108,15 +110,12 @@ HOT_TESTS := tests/archive tests/compiled/test_compiled_forms.py $(wildcard test
 test-compiled: $(TESTS) compile ## Check that compiled and interpreted code behave alike
 	TRIZONE_COMPILED=1 $(PARALLEL) -m "not interpreted and not cluster and (simulation or not slow)" $(ARGS) $(HOT_TESTS)
 
-test-python: $(TESTS) ## Test another Python version: the wheel, killed processes and conformance
-	$(PARALLEL) -k "fast or (packaging and not example and not compile)" $(ARGS) tests/packaging/test_packaging_installed.py tests/cluster/test_cluster_kills.py tests/conformance
-
 check: $(TESTS) check-javascript ## Check formatting, lint, types, imports, stubs and conventions
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
 	$(BIN)/mypy
 	$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin
-	$(BIN)/mypy --platform win32 --cache-dir .mypy_cache/win32 client/trizone plugins/pytest/pytest_trizone
+	$(BIN)/mypy --platform win32 --python-version 3.11 --cache-dir .mypy_cache/win32 client/trizone plugins/pytest/pytest_trizone
 	PYTHONPATH=plugins/pytest $(BIN)/lint-imports
 	$(BIN)/python scripts/generate_stubs.py --check
 	$(PYTEST) -q tests/tidy

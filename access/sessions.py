@@ -112,7 +112,7 @@ def identify(accounts: Accounts, access_key: str, token: str) -> Identity:
         secret, members = orjson.loads(decrypt(_token_key(accounts.session_secret), sealed, access_key.encode()))
         grant = _grant_of(members)
         return Identity(_principal_of(accounts, grant), grant, secret)
-    except (ValueError, TypeError, KeyError, NotAuthentic, InvalidPolicy):
+    except ValueError, TypeError, KeyError, NotAuthentic, InvalidPolicy:
         raise unrecognized_client() from None
 
 

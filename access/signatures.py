@@ -136,7 +136,7 @@ def _from_header(headers: Mapping[str, str]) -> dict[str, str]:
 def _http_date(text: str) -> str:
     try:
         return timestamp(int(parsedate_to_datetime(text).timestamp()) * 1000)
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         return text
 
 

@@ -10,7 +10,7 @@ import threading
 import time
 from collections.abc import Coroutine, Mapping
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import uvloop
 
@@ -48,8 +48,6 @@ END_TIMEOUT_S = 20.0
 CHECK_TIMEOUT_S = 180.0
 TABLE_ATTEMPTS = 50
 TABLE_PAUSE_S = 0.2
-
-Result = TypeVar("Result")
 
 
 class WorkloadRunner:
@@ -115,7 +113,7 @@ class WorkloadRunner:
         if not self._thread.is_alive():
             self._loop.close()
 
-    def _await(self, work: Coroutine[Any, Any, Result], timeout_s: float) -> Result:
+    def _await[Result](self, work: Coroutine[Any, Any, Result], timeout_s: float) -> Result:
         future = asyncio.run_coroutine_threadsafe(work, self._loop)
         try:
             return future.result(timeout_s)

@@ -47,7 +47,7 @@ class RunFolder:
         """Remove the logs of an earlier run in this directory, so that they are not mistaken for this run's."""
         try:
             names = load(self.folder / self.RESULT).logs
-        except (OSError, ResultUnreadable):
+        except OSError, ResultUnreadable:
             return
         for name in names:
             # Use only the file name, because a result file could contain any path.
@@ -57,7 +57,7 @@ class RunFolder:
         """Read the processes' logs into memory. This must happen before the cluster is removed."""
         try:
             self._logs = {name: text[-LOG_BYTES_MAX:] for name, text in logs_of(target).items()}
-        except (TargetError, RuntimeError):
+        except TargetError, RuntimeError:
             # The cluster never started.
             self._logs = {}
 

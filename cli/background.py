@@ -28,7 +28,7 @@ def background_warnings(
     """Return the warnings about `triggers`, `backups` and `regions`. `option` is the `--data` option for hints."""
     try:
         api = ConsoleApi(settings, router, cluster_id, REPORT_TIMEOUT_S)
-    except (NoResponse, Refused):
+    except NoResponse, Refused:
         # The router is an older version, or its admin port is not reachable from this machine.
         return {}
     now_ms = SystemClock().wall_ms()
@@ -63,7 +63,7 @@ def archive_warnings(report: Json, settings: ClusterSettings, cluster_id: str) -
     def fingerprint_at(router: RouterSettings) -> str | None:
         try:
             return str(ConsoleApi(settings, router, cluster_id, ARCHIVE_TIMEOUT_S).post("archive")["fingerprint"])
-        except (NoResponse, Refused):
+        except NoResponse, Refused:
             return None
 
     with ThreadPoolExecutor(len(settings.routers)) as pool:

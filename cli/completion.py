@@ -32,7 +32,7 @@ def completer_for(values: Callable[[typer.Context], Iterable[Any]]) -> Completer
     def complete(context: typer.Context, incomplete: str) -> list[str]:
         try:
             return [text for text in map(str, values(context)) if text.startswith(incomplete)]
-        except (CommandError, OSError, ValueError, LookupError):
+        except CommandError, OSError, ValueError, LookupError:
             return []
 
     return complete
@@ -71,7 +71,7 @@ def _node_list(context: typer.Context, incomplete: str) -> list[str]:
     *chosen, begun = incomplete.split(",")
     try:
         ids = [one for one in _node_ids(context) if one not in chosen and one.startswith(begun)]
-    except (CommandError, OSError, ValueError, LookupError):
+    except CommandError, OSError, ValueError, LookupError:
         return []
     return [",".join([*chosen, one]) for one in ids]
 

@@ -41,7 +41,7 @@ def show(console: Console, thing: RenderableType = "", *, soft_wrap: bool | None
         console, soft_wrap = out, True
     try:
         console.print(thing, soft_wrap=soft_wrap)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         discard_output(console)
 
 

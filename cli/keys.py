@@ -104,7 +104,7 @@ def _fetch_report(folder: ClusterFolder, request: Json, region: str) -> Json:
 def _save(settings: ClusterSettings, router: RouterSettings, cluster_id: str) -> bool:
     try:
         response = ConsoleApi(settings, router, cluster_id, SAVE_TIMEOUT_S).post("keys", {"save_only": True})
-    except (NoResponse, Refused):
+    except NoResponse, Refused:
         return False
     return bool(response["saved"])
 

@@ -196,7 +196,7 @@ def run(command: Callable[[], object]) -> None:
         command()
     except CommandError as error:
         sys.exit(_report(error))
-    except (InterruptedByUser, KeyboardInterrupt):
+    except InterruptedByUser, KeyboardInterrupt:
         # The user stopped the command before it finished, so this is not a success.
         sys.exit(EXIT_INTERRUPTED)
     except BrokenPipeError:

@@ -4,9 +4,9 @@
 #   docker build --file deploy/Dockerfile --target single --tag trizone-single .
 # This file uses only basic instructions, so it works with both BuildKit and the legacy builder.
 #
-# BASE must provide Python 3.11 to 3.14 as python3, including venv. If no registry is reachable, deploy/image.py builds
+# BASE must provide Python 3.14 as python3, including venv. If no registry is reachable, deploy/image.py builds
 # a base image from Debian packages.
-ARG BASE=python:3.11-slim-bookworm
+ARG BASE=python:3.14-slim-trixie
 # BASE plus a C compiler, for builds that cannot download one.
 ARG BUILDER=${BASE}
 

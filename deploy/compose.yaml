@@ -177,7 +177,7 @@ services:
       context: ..
       dockerfile: deploy/Dockerfile
       args:
-        BASE: ${TRIZONE_BASE:-python:3.11-slim-bookworm}
+        BASE: ${TRIZONE_BASE:-python:3.14-slim-trixie}
     command:
       - sh
       - -c

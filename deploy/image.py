@@ -20,12 +20,11 @@ from pathlib import Path
 from deploy.docker import PULL_TIMEOUT_S, EngineError, docker, has_image, pull, run
 
 ROOT = Path(__file__).parents[1]
-REGISTRY_BASE = "python:3.11-slim-bookworm"
-# These images are built locally from Debian bookworm, which has Python 3.11.
-OWN_BASE = "trizone-base:bookworm"
-OWN_BUILDER = "trizone-builder:bookworm"
-OWN_BASE_PYTHON = (3, 11)
-DEBIAN = "bookworm"
+REGISTRY_BASE = "python:3.14-slim-trixie"
+# Local images are built from the first release of Debian that has Python 3.14.
+DEBIAN = "forky"
+OWN_BASE = f"trizone-base:{DEBIAN}"
+OWN_BUILDER = f"trizone-builder:{DEBIAN}"
 DEBIAN_MIRROR = "http://deb.debian.org/debian"
 # The Dockerfile's stage for a whole cluster in one container.
 SINGLE = "single"
@@ -97,14 +96,9 @@ def ensure_image(say: Say, cache: Path | None = None, target: str = "") -> str:
         return name
     cache = cache or cache_folder()
     base = ensure_base(say, cache)
-    version = _python_of(base)
-    wheels = _wheelhouse(say, cache) if version == sys.version_info[:2] else None
-    if wheels is None and base == OWN_BASE:
-        wanted, own = ".".join(map(str, OWN_BASE_PYTHON)), ".".join(map(str, sys.version_info[:2]))
-        raise EngineError(
-            f"the base image has Python {wanted} but this is Python {own}, so downloaded wheels would be incompatible."
-            f" Set up this source tree with Python {wanted} (make clean setup PYTHON=python{wanted})"
-        )
+    if (version := _python_of(base)) != "3.14":
+        raise EngineError(f"the base image {base} has Python {version}, but Trizone needs 3.14. Set TRIZONE_BASE")
+    wheels = _wheelhouse(say, cache)
     if base == OWN_BASE and not has_image(OWN_BUILDER):
         import_debian(OWN_BUILDER, ("python3-venv", "python3-dev", "gcc", "libc6-dev"), say, cache)
     say(f"building the image {name} on {base}")
@@ -130,7 +124,7 @@ def file_problems(paths: Collection[str]) -> list[str]:
     return problems
 
 
-def _build(name: str, digest: str, base: str, wheels: Path | None, target: str) -> None:
+def _build(name: str, digest: str, base: str, wheels: Path, target: str) -> None:
     with tempfile.TemporaryDirectory(prefix="trizone-build-") as folder:
         context = Path(folder)
         for path in source_files():
@@ -138,7 +132,7 @@ def _build(name: str, digest: str, base: str, wheels: Path | None, target: str) 
             copy.parent.mkdir(parents=True, exist_ok=True)
             # Skip file modes, which depend on the checkout's umask. The files must be readable by every user.
             shutil.copyfile(ROOT / path, copy)
-        for wheel in sorted(wheels.glob("*.whl")) if wheels is not None else ():
+        for wheel in sorted(wheels.glob("*.whl")):
             shutil.copyfile(wheel, context / "deploy" / "wheelhouse" / wheel.name)
         # With wheels and a compiler, the build downloads nothing. Disabling its network proves that.
         offline = ["--network", "none", "--build-arg", f"BUILDER={OWN_BUILDER}"] if base == OWN_BASE else []
@@ -212,8 +206,10 @@ def _make_debian(name: str, packages: Sequence[str], say: Say, archive: Path, pr
     archive.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(prefix="debian-", dir=archive.parent) as folder:
         root = Path(folder) / "root"
+        # An older debootstrap does not know this release, so name the script that all releases share.
+        where = [DEBIAN, str(root), DEBIAN_MIRROR, "sid"]
         run(
-            ["debootstrap", "--variant=minbase", f"--include={','.join(packages)}", DEBIAN, str(root), DEBIAN_MIRROR],
+            ["debootstrap", "--variant=minbase", f"--include={','.join(packages)}", *where],
             timeout_s=DEBOOTSTRAP_TIMEOUT_S,
             merged=True,
         )
@@ -224,10 +220,9 @@ def _make_debian(name: str, packages: Sequence[str], say: Say, archive: Path, pr
         staged.rename(archive)
 
 
-def _python_of(base: str) -> tuple[int, ...]:
-    code = "import sys; print(*sys.version_info[:2])"
-    output = docker("run", "--rm", "--network", "none", base, "python3", "-c", code, timeout_s=PULL_TIMEOUT_S)
-    return tuple(int(part) for part in output.split())
+def _python_of(base: str) -> str:
+    code = "import sysconfig; print(sysconfig.get_python_version())"
+    return docker("run", "--rm", "--network", "none", base, "python3", "-c", code, timeout_s=PULL_TIMEOUT_S).strip()
 
 
 def _wheelhouse(say: Say, cache: Path) -> Path:

@@ -107,7 +107,7 @@ class ApiServer:
                 return 0 if scale is None else int(scale["spec"].get("replicas", 0))
             except ApiError as error:
                 reason = str(error)
-            except (ValueError, LookupError, TypeError, AttributeError):
+            except ValueError, LookupError, TypeError, AttributeError:
                 reason = "the response is not a Scale object"
         raise PodError(
             f"cannot read the replica count of {stateful_set}: {reason}. The node remains a member of the cluster; "

@@ -14,10 +14,10 @@ from pathlib import Path
 import yaml
 
 from deploy.docker import EngineError, has_image, pull
-from deploy.image import Say, import_debian
+from deploy.image import DEBIAN, Say, import_debian
 from deploy.project import FILE
 
-OWN_IMAGE = "trizone-beside:bookworm"
+OWN_IMAGE = f"trizone-beside:{DEBIAN}"
 # The Debian package of each service.
 PACKAGES = {"balancer": "haproxy", "prometheus": "prometheus"}
 SERVICES = (*PACKAGES, "grafana")

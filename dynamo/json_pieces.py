@@ -32,8 +32,7 @@ def _value_pattern() -> bytes:
     return rb'(?:[^"{}\[\],:\s]++|' + text + rb"|" + nested + rb")"
 
 
-# The first byte determines which alternative matches, so there is little backtracking. The groups are greedy rather
-# than possessive, because possessive groups with alternatives match too much before Python 3.11.5.
+# The first byte determines which alternative matches, so there is little backtracking.
 _VALUE: Final = _value_pattern()
 _NAME: Final = rb'\s*+"[^"\\]*+(?:\\.[^"\\]*+)*+"\s*+:'
 _elements = re.compile(rb"(?:\s*+" + _VALUE + rb"\s*+,)+", re.DOTALL).match

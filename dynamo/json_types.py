@@ -99,7 +99,7 @@ def check_base64(text: str) -> None:
         # The unused bits of the last group must be zero. Otherwise two strings would encode the same bytes.
         tail = text[-4:]
         canonical = text[-1:] != "=" or b2a_base64(a2b_base64(tail), newline=False).decode() == tail
-    except (Base64Error, ValueError):
+    except Base64Error, ValueError:
         canonical = False
     if not canonical:
         raise _base64_error(text)

@@ -170,7 +170,7 @@ def equal_values(left: AttributeValue, right: AttributeValue) -> bool:
     if kind == "M":
         return inner.keys() == other.keys() and all(equal_values(inner[name], other[name]) for name in inner)
     if kind == "L":
-        return len(inner) == len(other) and all(map(equal_values, inner, other))
+        return len(inner) == len(other) and all(map(equal_values, inner, other, strict=True))
     if kind in ("SS", "NS", "BS"):
         return set(inner) == set(other)
     return False

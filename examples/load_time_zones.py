@@ -21,7 +21,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import boto3
 from botocore.config import Config
@@ -30,7 +30,6 @@ from rich.progress import track
 
 DATA = Path(__file__).with_name("time_zones.csv")
 Item = dict[str, dict[str, Any]]
-Result = TypeVar("Result")
 
 
 def read_items(path: Path) -> list[Item]:
@@ -153,7 +152,7 @@ class Tour:
         for name, text in self._lines:
             print(f"  {name:<28}{text}")
 
-    def _each(self, items: Sequence[Item], name: str, work: Callable[[Item], Result]) -> list[Result]:
+    def _each[Result](self, items: Sequence[Item], name: str, work: Callable[[Item], Result]) -> list[Result]:
         with ThreadPoolExecutor(self._threads) as pool:
             results: Iterable[Result] = pool.map(work, items)
             return list(track(results, description=f"{name:<18}", total=len(items)))

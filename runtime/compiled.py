@@ -45,7 +45,7 @@ def _read_manifest(root: Path) -> tuple[list[str], str]:
     """Return the compiled modules, and the fingerprint that their sources had when they were compiled."""
     try:
         manifest = json.loads((folder_of(root) / MANIFEST).read_bytes())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return [], ""
     return manifest["modules"], manifest["fingerprint"]
 

@@ -51,7 +51,7 @@ class LossyFile:
                     data = data[written:]
             elif self._file is not None:
                 self._file.write(text)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return 0
         return len(text)
 
@@ -59,14 +59,14 @@ class LossyFile:
         try:
             if self._descriptor is None and self._file is not None:
                 self._file.flush()
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return
 
 
 def _descriptor(file: TextIO | None) -> int | None:
     try:
         return file.fileno() if file is not None else None
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None  # an in-memory file
 
 

@@ -10,9 +10,7 @@ import queue
 import threading
 import time
 from collections.abc import Callable
-from typing import Any, Protocol, TypeVar
-
-T = TypeVar("T")
+from typing import Any, Protocol
 
 
 def yield_core() -> None:
@@ -37,7 +35,9 @@ class Offload:
         self._work: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
         self._thread: threading.Thread | None = None
 
-    def run(self, work: Callable[[], T], on_done: Callable[[T | Exception], None], *, may_refuse: bool = True) -> bool:
+    def run[T](
+        self, work: Callable[[], T], on_done: Callable[[T | Exception], None], *, may_refuse: bool = True
+    ) -> bool:
         """Run `work` in the thread, then call `on_done` on the loop with its result or exception.
 
         Returns False and does nothing if `waiting_max` jobs are waiting. Pass `may_refuse=False` only to finish work

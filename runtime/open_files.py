@@ -28,7 +28,7 @@ def raise_open_files(wanted: int, set_limit: Callable[[int, tuple[int, int]], No
         try:
             set_limit(resource.RLIMIT_NOFILE, (attempt, hard))
             soft = attempt
-        except (ValueError, OSError):
+        except ValueError, OSError:
             highest = attempt - 1
         attempt = (soft + highest + 1) // 2
     return soft

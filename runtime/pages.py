@@ -6,17 +6,16 @@ A token identifies the last entry of its page, so entries that are added or dele
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from runtime.json_type import Json
 
-_Entry = TypeVar("_Entry")
 _TOKEN_PREFIX: Final = "after:"
 
 
-def page_after(
-    entries: Iterable[_Entry], key: Callable[[_Entry], Any], after: Any, limit: int, *, descending: bool = False
-) -> tuple[list[_Entry], bool]:
+def page_after[Entry](
+    entries: Iterable[Entry], key: Callable[[Entry], Any], after: Any, limit: int, *, descending: bool = False
+) -> tuple[list[Entry], bool]:
     """Return up to `limit` entries that follow `after` in the order of `key`, and whether more remain.
 
     If `after` is None, the page starts with the first entry.
@@ -25,9 +24,9 @@ def page_after(
     return sorted(rest, key=key, reverse=descending)[:limit], len(rest) > limit
 
 
-def page_by_name(
-    entries: Mapping[str, _Entry], token: str | None, limit: int, invalid: Exception
-) -> tuple[list[_Entry], str | None]:
+def page_by_name[Entry](
+    entries: Mapping[str, Entry], token: str | None, limit: int, invalid: Exception
+) -> tuple[list[Entry], str | None]:
     """Return a page in the order of the names, and the next token or None. Raises `invalid` for a malformed token."""
     if token and not token.startswith(_TOKEN_PREFIX):
         raise invalid

@@ -95,7 +95,7 @@ def codec_name(name: str) -> str:
         codec = codecs.lookup(name).name
         # Raises LookupError for codecs such as base64, which do not decode to text.
         b"a".decode(codec, "ignore")
-    except (LookupError, ValueError):
+    except LookupError, ValueError:
         return ""
     return "" if codec in _NOT_FOR_FILES else codec
 

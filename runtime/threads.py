@@ -9,9 +9,8 @@ import asyncio
 import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
-T = TypeVar("T")
 THREADS_MAX: Final = 8
 # A call waits for a free thread for at most this multiple of its timeout.
 WAIT_TIMEOUTS_MAX: Final = 4
@@ -20,10 +19,10 @@ WAIT_TIMEOUTS_MAX: Final = 4
 class RunBlocking(Protocol):
     """The signature of `Threads.run`, which the simulation replaces."""
 
-    def __call__(self, work: Callable[..., T], /, *arguments: Any) -> Awaitable[T]: ...
+    def __call__[T](self, work: Callable[..., T], /, *arguments: Any) -> Awaitable[T]: ...
 
 
-async def run_within(offload: RunBlocking, timeout_s: float, work: Callable[..., T], /, *arguments: Any) -> T:
+async def run_within[T](offload: RunBlocking, timeout_s: float, work: Callable[..., T], /, *arguments: Any) -> T:
     """Run `work` in a thread. Raises TimeoutError if it runs for longer than `timeout_s`.
 
     The wait for a free thread has its own, longer timeout. If that expires, TimeoutError is raised and `work` never
@@ -51,7 +50,7 @@ class Threads:
     def __init__(self) -> None:
         self._free = asyncio.Semaphore(THREADS_MAX)
 
-    async def run(self, work: Callable[..., T], /, *arguments: Any) -> T:
+    async def run[T](self, work: Callable[..., T], /, *arguments: Any) -> T:
         """Run `work` in a thread and return its result. The work continues even if the caller is cancelled."""
         result: Future[T] = Future()
 

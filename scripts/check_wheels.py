@@ -1,4 +1,4 @@
-"""Check that every package in requirements.lock has a wheel for each supported platform and Python version.
+"""Check that every package in requirements.lock has a wheel for each supported platform.
 
 Run by `make wheels-check`. It reads the file lists of the package index that pip is configured with.
 """
@@ -8,7 +8,6 @@ from __future__ import annotations
 import re
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import product
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import unquote
@@ -19,7 +18,6 @@ from packaging.utils import canonicalize_name, parse_wheel_filename
 from pip._internal.commands import create_command
 
 LOCK: Final = Path(__file__).parents[1] / "requirements.lock"
-MINORS: Final = (11, 12, 13, 14)
 # glibc 2.28 and earlier.
 _LINUX: Final = ["manylinux1", "manylinux2010", "manylinux2014", *(f"manylinux_2_{minor}" for minor in range(5, 29))]
 # The platform tags that the oldest supported system accepts, by sys_platform and platform_machine.
@@ -31,12 +29,12 @@ PLATFORMS: Final = {
     ("win32", "AMD64"): ["win_amd64"],
 }
 # These install from source without a compiler.
-_FROM_SOURCE: Final = ("amazon-dax-client==2.1.0", "amazon.ion==0.13.0", "pysyncobj==0.3.17")
+_FROM_SOURCE: Final = ("amazon-dax-client==2.1.0", "pysyncobj==0.3.17")
 
 
-def applies(requirement: Requirement, system: str, machine: str, minor: int) -> bool:
-    """Whether the requirement's marker selects this platform with Python 3.`minor`."""
-    environment = {"sys_platform": system, "platform_machine": machine, "python_version": f"3.{minor}"}
+def applies(requirement: Requirement, system: str, machine: str) -> bool:
+    """Whether the requirement's marker selects this platform."""
+    environment = {"sys_platform": system, "platform_machine": machine}
     return requirement.marker is None or requirement.marker.evaluate(environment)
 
 
@@ -47,11 +45,11 @@ def missing_wheels(pins: Sequence[Requirement], listings: Mapping[str, str]) -> 
         version = re.escape(exact.partition("==")[2])
         names = re.findall(rf"[/>]([\w.]+-{version}-[\w.-]+\.whl)", unquote(listings[pin.name]))
         offered = {tag for name in names for tag in parse_wheel_filename(name)[3]}
-        for ((system, machine), platforms), minor in product(PLATFORMS.items(), MINORS):
-            native = tags.cpython_tags((3, minor), [f"cp3{minor}"], platforms)
-            has_wheel = any(map(offered.intersection, (native, tags.compatible_tags((3, minor), None, platforms))))
-            if applies(pin, system, machine, minor) and not has_wheel and exact not in _FROM_SOURCE:
-                yield f"{exact} has no wheel for Python 3.{minor} on {system} {machine}"
+        for (system, machine), platforms in PLATFORMS.items():
+            native = tags.cpython_tags((3, 14), ["cp314"], platforms)
+            has_wheel = any(map(offered.intersection, (native, tags.compatible_tags((3, 14), None, platforms))))
+            if applies(pin, system, machine) and not has_wheel and exact not in _FROM_SOURCE:
+                yield f"{exact} has no wheel for Python 3.14 on {system} {machine}"
 
 
 def _listings(names: Iterable[str]) -> dict[str, str]:

@@ -71,7 +71,7 @@ class Writer:
         body = json.dumps({"RequestItems": {TABLE: puts}}).encode()
         try:
             reply = await self._pool.call(request_bytes("BatchWriteItem", body), CALL_TIMEOUT_S)
-        except (Lost, Unsent):
+        except Lost, Unsent:
             await asyncio.sleep(RETRY_PAUSE_S)
             return puts
         if reply.status != 200:

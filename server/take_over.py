@@ -10,7 +10,6 @@ import asyncio
 import errno
 import os
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from router.routing.catalog_copy import CatalogCopy
 
@@ -19,8 +18,6 @@ _RETRY_S = 0.002
 # Longer than the longest drain. A process that still holds the port after that is not the previous router.
 _PORT_TIMEOUT_S = 60.0
 _CATALOG_TIMEOUT_S = 30.0
-
-Bound = TypeVar("Bound")
 
 
 async def wait_for_catalog(copy: CatalogCopy, now_s: float) -> None:
@@ -44,7 +41,7 @@ def report_ready(descriptor: int) -> None:
         os.close(descriptor)
 
 
-async def bind_when_free(bind: Callable[[], Awaitable[Bound]]) -> Bound:
+async def bind_when_free[Bound](bind: Callable[[], Awaitable[Bound]]) -> Bound:
     """Retry `bind` while the port is in use. Raises TimeoutError if it stays in use, or any other error of `bind`."""
     async with asyncio.timeout(_PORT_TIMEOUT_S):
         while True:

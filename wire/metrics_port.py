@@ -29,7 +29,7 @@ def _with_readiness(application: Application, check: ReadinessCheck) -> Applicat
             return application(environ, start_response)
         try:
             reasons = asyncio.run_coroutine_threadsafe(check(), loop).result(READY_TIMEOUT_S)
-        except (TimeoutError, CancelledError):
+        except TimeoutError, CancelledError:
             reasons = ["the process is overloaded or stopping"]
         start_response("503 Service Unavailable" if reasons else "200 OK", [("Content-Type", "text/plain")])
         return [f"{'; '.join(reasons) or 'ready'}\n".encode()]

@@ -84,7 +84,7 @@ def _parse_health(status: int, body: bytes) -> RouterHealth:
             str(health["cluster_id"]),
             bool(health.get("compiled")),
         )
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         # Another program's page can be long, and its first line is enough to identify it.
         return RouterHealth(False, f"HTTP {status}: {text.partition(chr(10))[0][:200]}")
 

@@ -12,7 +12,7 @@ import ssl
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, Literal, TypeVar
+from typing import Any, Final, Literal
 
 from runtime.listening import reachable_host
 from wire.tls_files import (
@@ -38,7 +38,6 @@ _LISTEN_BACKLOG: Final = 1024
 _DEFAULT_LIMITS: Final = HandshakeLimits()
 
 ClientCertificate = Literal["required", "optional", "none"]
-_Protocol = TypeVar("_Protocol", bound=asyncio.Protocol)
 
 
 class ServerTls:
@@ -151,9 +150,11 @@ class Certificates:
         check_validity(self.cert_file, self._clients[alpn].facts)
         return context
 
-    async def connect(self, protocol_factory: Callable[[], _Protocol], host: str, port: int, role: str) -> _Protocol:
+    async def connect[Protocol: asyncio.Protocol](
+        self, protocol_factory: Callable[[], Protocol], host: str, port: int, role: str
+    ) -> Protocol:
         """Open an HTTP/2 connection to a server that has `role`. Raises OSError, whose text names the cause."""
-        connect: Callable[..., Awaitable[tuple[asyncio.Transport, _Protocol]]] = partial(
+        connect: Callable[..., Awaitable[tuple[asyncio.Transport, Protocol]]] = partial(
             asyncio.get_running_loop().create_connection,
             protocol_factory,
             host,

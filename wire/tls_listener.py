@@ -110,7 +110,7 @@ class TlsListener:
             return
         try:
             accepted, peer = self.sockets[0].accept()
-        except (BlockingIOError, ConnectionAbortedError):
+        except BlockingIOError, ConnectionAbortedError:
             return
         except OSError as error:
             self._log("accept_failed", reason=str(error))

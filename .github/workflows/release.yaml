@@ -26,13 +26,13 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           # Not the image's version. Otherwise the image would get wheels that pip chose for the runner's newer glibc.
-          python-version: "3.13"
+          python-version-file: .python-version
       - uses: actions/setup-node@v5
         with:
-          node-version: "22"
+          node-version: "26"
       - uses: azure/setup-helm@v4
       - name: Build and check the release
-        run: make release PYTHON=python3.13 ARGS="--tag $GITHUB_REF_NAME"
+        run: make release ARGS="--tag $GITHUB_REF_NAME"
       - uses: actions/upload-artifact@v6
         with:
           name: trizone-${{ github.ref_name }}-${{ matrix.architecture }}

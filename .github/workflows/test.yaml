@@ -26,13 +26,14 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          # .ci/run tests the oldest and the newest version that it finds.
+          # The server runs on 3.14, and the pytest plugin is also tested on the other two.
           python-version: |
-            3.11
+            3.10
+            3.15
             3.14
       - uses: actions/setup-node@v5
         with:
-          node-version: "22"
+          node-version: "26"
       # It needs root to install Debian packages and to run the tests in a network namespace.
       - name: Run CI
         env:
@@ -51,10 +52,10 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version-file: .python-version
       - name: Start a cluster and run the fast tests
         run: |
-          make up PYTHON=python3.13 ARGS="--detach --no-compile"
+          make up ARGS="--detach --no-compile"
           make status
           make down
           make test

@@ -92,7 +92,7 @@ async def probe(target: Target, key: str) -> Latencies:
         body = json.dumps({"TableName": CHANGE_PLAIN.table, "Item": item}).encode()
         try:
             _, reply = await routers.call(0, request_bytes("PutItem", body, region=REGION), PROBE_TIMEOUT_S)
-        except (Lost, Unsent):
+        except Lost, Unsent:
             return None
         return (now_s() - due_s) * 1000 if reply.status == 200 else None
 

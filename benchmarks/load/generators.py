@@ -160,8 +160,8 @@ class Child:
         return self._text
 
     def wait_without_reaping(self) -> None:
-        """Wait for it to exit, such that its CPU time can still be read. On macOS, this needs Python 3.13."""
-        os.waitid(os.P_PID, self.process.pid, os.WEXITED | os.WNOWAIT)  # type: ignore[attr-defined, unused-ignore]
+        """Wait for it to exit, such that its CPU time can still be read."""
+        os.waitid(os.P_PID, self.process.pid, os.WEXITED | os.WNOWAIT)
 
     def _read_more(self, timeout_s: float) -> bool:
         stdout = self.process.stdout

@@ -31,7 +31,7 @@ def parse(line: str) -> tuple[str, int] | None:
             return None
         code = int(attributes["exitCode"])
         return container_name(attributes), -(code - _SIGNAL_STATUS) if code - _SIGNAL_STATUS in _SIGNALS else code
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return None
 
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import TypeVar
 
 from chaos.targets.base import NotSupported, ProcessExit, TargetError
 from chaos.targets.roster import Member, Roster
@@ -24,8 +23,6 @@ from wire import data_pb2
 
 ROUTERS = 3
 RESPONSE_TIMEOUT_S = 30.0
-
-Result = TypeVar("Result")
 
 
 class LocalTarget:
@@ -162,7 +159,7 @@ class LocalTarget:
     def resume(self, name: str) -> None:
         self._call(lambda: self._cluster.resume(name))
 
-    def _call(self, act: Callable[[], Result]) -> Result:
+    def _call[Result](self, act: Callable[[], Result]) -> Result:
         try:
             return act()
         except (CommandError, RuntimeError, ProcessLookupError) as error:

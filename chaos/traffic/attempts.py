@@ -59,7 +59,7 @@ class Message:
         try:
             codings = request_codings(self.headers.get(b"content-encoding", b""))
             return as_object(orjson.loads(decompress(bytes(self.body), codings, BODY_BYTES_MAX)))
-        except (DynamoError, TooLarge, orjson.JSONDecodeError):
+        except DynamoError, TooLarge, orjson.JSONDecodeError:
             return {}
 
 

@@ -157,7 +157,7 @@ class _Client(asyncio.Protocol):
         try:
             if self._is_readable:
                 parser.feed_data(data)
-        except (httptools.HttpParserError, httptools.HttpParserUpgrade):
+        except httptools.HttpParserError, httptools.HttpParserUpgrade:
             self._is_readable = False
             self._balancer.unreadable_connections += 1
             self._requests.messages.clear()

@@ -25,7 +25,7 @@ def is_cumulative(operation: str, parts: Sequence[Part]) -> bool:
         if operation in _TRANSACTIONS and any(write.is_guarded for write in writes):
             return False
         return any(write.accumulates and not write.is_guarded for write in writes)
-    except (DynamoError, KeyError):
+    except DynamoError, KeyError:
         # The request is invalid, so it is never applied.
         return False
 

@@ -27,7 +27,7 @@ def time_text(hybrid_time: int) -> str:
     """Format the wall clock part of a hybrid timestamp in UTC."""
     try:
         return datetime.fromtimestamp((hybrid_time >> 16) / 1000, UTC).strftime("%Y-%m-%dT%H:%M:%S.%f")[:-3] + "Z"
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         return "invalid time"
 
 

@@ -67,8 +67,8 @@ def is_optimised(variables: Mapping[str, object]) -> bool:
 def python_finding(version: tuple[int, ...], optimised: bool) -> DoctorFinding:
     """Check the interpreter that runs this command, which also runs every cluster process that it starts."""
     text = f"Python {'.'.join(map(str, version))} ({sys.executable})"
-    if not (3, 11) <= version[:2] < (3, 15):
-        return problem("python", f"{text}: Trizone needs 3.11 to 3.14", reinstall_advice("/path/to/python3.11"))
+    if version[:2] != (3, 14):
+        return problem("python", f"{text}: Trizone needs 3.14", reinstall_advice("/path/to/python3.14"))
     if not optimised:
         return warning(
             "python",

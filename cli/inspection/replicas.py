@@ -12,7 +12,6 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
-from typing import TypeVar
 
 from google.protobuf.message import DecodeError
 
@@ -39,7 +38,6 @@ from replication.ports import Family
 from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2, log_pb2
 
-_Read = TypeVar("_Read")
 # An upper bound for the keys of all groups.
 _LAST = b"\xff" * 5
 
@@ -160,7 +158,7 @@ def read_replica(store: SalvageReader, partition: int) -> Replica:
     return found
 
 
-def _read_or_default(found: Replica, default: _Read, read: Callable[[], _Read]) -> _Read:
+def _read_or_default[Read](found: Replica, default: Read, read: Callable[[], Read]) -> Read:
     """Return `read()`. If the record is damaged, add the error to `found.damage` and return `default`."""
     try:
         return read()

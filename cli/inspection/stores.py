@@ -54,7 +54,7 @@ def node_folders(data: Path) -> dict[str, Path]:
 def _configured(data: Path) -> ClusterSettings | None:
     try:
         return load_settings((data / "cluster.yaml").read_bytes(), "cluster.yaml")
-    except (OSError, SettingsError):
+    except OSError, SettingsError:
         return None
 
 

@@ -6,7 +6,7 @@ If no replica can move, the wait fails with the reason. Neither a failed wait no
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from rich.console import RenderableType
 from rich.live import Live
@@ -37,9 +37,6 @@ class _Change(Protocol):
     def obstacle(self) -> str: ...
 
 
-_State = TypeVar("_State", bound=_Change)
-
-
 def bars(title: str, state: Progress) -> RenderableType:
     """Render one progress bar for all moves, and one for each copy in progress."""
     grid = Table.grid(padding=(0, 1))
@@ -61,7 +58,7 @@ def lines(title: str, before: Progress | None, state: Progress) -> list[str]:
     return found
 
 
-def until_complete(poll: Callable[[], _State], now_s: Callable[[], float], hint: str) -> Iterator[_State]:
+def until_complete[State: _Change](poll: Callable[[], State], now_s: Callable[[], float], hint: str) -> Iterator[State]:
     """Poll and yield the state until it is complete. Raises CommandError if an obstacle outlasts OBSTACLE_S_MAX."""
     moving_at_s = now_s()
     while not (state := poll()).is_complete:

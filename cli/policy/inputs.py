@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final
 
 import typer
 
@@ -18,7 +18,6 @@ from cli.console import note
 from local.base.errors import usage_error
 from topology.settings.yaml_lines import InvalidFile
 
-_Loaded = TypeVar("_Loaded")
 _TAG: Final = "aws:principaltag/"
 
 ContextOption = Annotated[
@@ -27,7 +26,7 @@ ContextOption = Annotated[
 ]
 
 
-def read_file(path: Path, load: Callable[[bytes, str], _Loaded]) -> _Loaded:
+def read_file[Loaded](path: Path, load: Callable[[bytes, str], Loaded]) -> Loaded:
     """Load a policy file or an access file. Raises CommandError."""
     try:
         with path.open("rb") as file:

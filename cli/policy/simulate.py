@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Mapping
 from functools import cache, partial
 from pathlib import Path
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final
 
 import typer
 
@@ -37,7 +37,6 @@ from runtime.clock import SystemClock
 from runtime.texts import printable
 from topology.settings.cluster import ClusterSettings
 
-_Named = TypeVar("_Named")
 _ACTION: Final = re.compile(r"([A-Za-z0-9-]+:)?[A-Za-z0-9]+")
 
 
@@ -123,7 +122,7 @@ def _accounts(access_file: Path | None, folder: ClusterFolder) -> Accounts:
     return accounts
 
 
-def _find(kind: str, name: str, known: Mapping[str, _Named]) -> _Named:
+def _find[Named](kind: str, name: str, known: Mapping[str, Named]) -> Named:
     if not known:
         raise usage_error(f"{kind} {name!r} not found in this cluster, which has no {kind}s", f"define the {kind}")
     if name not in known:

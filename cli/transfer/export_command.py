@@ -11,6 +11,7 @@ import os
 import shutil
 import sys
 from collections.abc import Callable, Generator, Iterable, Iterator
+from compression import zstd
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from tempfile import TemporaryFile
@@ -41,7 +42,6 @@ from runtime.files import format_extension
 from runtime.plurals import counted
 from runtime.system.files import sync_file
 from runtime.texts import printable
-from services.archive.zstd import zstd
 
 _GZIP_LEVEL: Final = 6
 _STEP_BYTES: Final = 1 << 20

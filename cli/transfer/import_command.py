@@ -209,7 +209,7 @@ def _write(inputs: Sequence[InputFile], reader: FileReader, client: TableClient,
                 counts.written += len(puts)
         if counts.written != counts.valid:
             raise CommandError("a file changed during the import", hint="run the command again")
-    except (KeyboardInterrupt, CommandError):
+    except KeyboardInterrupt, CommandError:
         total = counted(counts.valid, "item")
         note(f"stopped after at least {counts.written:,} of {total}; it is safe to run the import again")
         raise

@@ -20,7 +20,6 @@ from pydantic import ValidationError
 from cli.triggers.admin import TriggerOperator
 from local.base.errors import usage_error
 from local.base.invocation import TRIZONE
-from services.triggers.names import Named
 from topology.settings.error_messages import reason_of
 from topology.settings.functions import DestinationSettings, FunctionSettings, handler_in, is_url
 
@@ -81,7 +80,7 @@ def new_destination(operator: TriggerOperator, given: str) -> DestinationSetting
     return _checked(DestinationSettings, name=f"failures-{digest}", target=target)
 
 
-def _checked(kind: type[Named], **fields: Any) -> Named:
+def _checked[Named: (FunctionSettings, DestinationSettings)](kind: type[Named], **fields: Any) -> Named:
     try:
         return kind(**fields)
     except ValidationError as error:

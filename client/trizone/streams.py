@@ -51,7 +51,7 @@ async def find_stream(ask: Ask, source: str) -> str:
         arn = max((stream["StreamArn"] for stream in page["Streams"]), default=None)
     if arn is None:
         raise ResourceNotFoundException(f"table {source} has no stream")
-    return arn
+    return str(arn)
 
 
 def shard_trimmed(shard_id: str) -> TrimmedDataAccessException:

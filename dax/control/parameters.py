@@ -75,7 +75,7 @@ def _configuration_of(record: Job | None) -> Configuration:
         name: ParameterGroup(group["description"], group["item_ttl_ms"], group["query_ttl_ms"])
         for name, group in stored["groups"].items()
     }
-    return Configuration(**stored | {"groups": groups})
+    return Configuration(**{**stored, "groups": groups})
 
 
 async def read_configuration(jobs: JobTable) -> Configuration:

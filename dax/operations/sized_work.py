@@ -3,25 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import orjson
 
 from dax.protocol.limits import INLINE_BYTES_MAX
 from runtime.threads import RunBlocking
 
-T = TypeVar("T")
-
 # A value that takes one byte in the protocol takes at least this many as JSON.
 JSON_EXPANSION: Final = 8
 
 
-async def run_inline(work: Callable[..., T], /, *arguments: Any) -> T:
+async def run_inline[T](work: Callable[..., T], /, *arguments: Any) -> T:
     """A RunBlocking without threads."""
     return work(*arguments)
 
 
-async def run_sized(offload: RunBlocking, size_bytes: int, work: Callable[..., T], /, *arguments: Any) -> T:
+async def run_sized[T](offload: RunBlocking, size_bytes: int, work: Callable[..., T], /, *arguments: Any) -> T:
     """Run `work`, in a thread if `size_bytes`, the approximate encoded size of its input, is large."""
     return await offload(work, *arguments) if size_bytes > INLINE_BYTES_MAX else work(*arguments)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from access.callers import Caller
 from dax.cache.lru import ITEM_PREFIX
@@ -15,8 +15,6 @@ from dynamo.errors import service_unavailable
 from dynamo.values import Item
 from runtime.json_type import Json
 from topology.catalog.tables import TableInfo
-
-T = TypeVar("T")
 
 ID_BYTES: Final = 8
 _READ_ATTEMPTS_MAX: Final = 3
@@ -104,7 +102,7 @@ def is_replaced(tables: Tables, table: TableInfo) -> bool:
     return current is None or current.table_id != table.table_id
 
 
-async def retrying_replaced(operation: Callable[[], Awaitable[T]]) -> T:
+async def retrying_replaced[T](operation: Callable[[], Awaitable[T]]) -> T:
     """The result of the first attempt that does not raise TableReplaced."""
     for _ in range(_READ_ATTEMPTS_MAX):
         with suppress(TableReplaced):

@@ -6,7 +6,7 @@ Invariant: cbor2 decodes only bytes that the scanner has accepted, and its error
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import cbor2
 
@@ -14,8 +14,6 @@ from dax.protocol.errors import ProtocolError
 from dax.protocol.limits import ITEMS_MAX, NESTING_LEVELS_MAX
 from dax.protocol.scanner import DECIMAL_TAG, LIST_INDEX_TAG, SET_TAGS, Scanner, read_head
 from runtime.cbor import decode
-
-T = TypeVar("T")
 
 SUCCESS: Final = b"\x80"
 
@@ -101,14 +99,14 @@ def encode_sequence(items: Sequence[Any]) -> bytes:
     return array[read_head(array, 0)[2] :]
 
 
-def expect(item: object, kind: type[T], what: str) -> T:
+def expect[T](item: object, kind: type[T], what: str) -> T:
     """Return `item` if it has exactly the type `kind`. Otherwise, raise a ProtocolError that names `what`."""
     if type(item) is not kind:
         raise ProtocolError(f"{what} must be {_TYPE_NAMES[kind]}")
     return item
 
 
-def optional(item: object, kind: type[T], what: str) -> T | None:
+def optional[T](item: object, kind: type[T], what: str) -> T | None:
     """Like `expect`, but also accepts None."""
     return None if item is None else expect(item, kind, what)
 

@@ -90,7 +90,7 @@ services:
       context: ../..
       dockerfile: deploy/Dockerfile
       args:
-        BASE: ${TRIZONE_BASE:-python:3.11-slim-bookworm}
+        BASE: ${TRIZONE_BASE:-python:3.14-slim-trixie}
     volumes:
       - ./east.yaml:/etc/trizone/cluster.yaml:ro
       - east:/var/lib/trizone/data

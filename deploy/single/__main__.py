@@ -44,7 +44,7 @@ def main() -> int:
         fork_init()
     try:
         _run()
-    except (InterruptedByUser, KeyboardInterrupt):
+    except InterruptedByUser, KeyboardInterrupt:
         return 0
     except (CommandError, OSError) as raised:
         error = raised if isinstance(raised, CommandError) else explain(raised)

@@ -6,7 +6,6 @@ Invariant: everything that does not depend on the parameters or the table is che
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from dynamo.errors import DynamoError, validation
 from dynamo.expressions import nodes as native
@@ -31,8 +30,6 @@ from dynamo.partiql.statements import (
 )
 from dynamo.partiql.updates import UpdateCompiler
 from dynamo.values import AttributeValue
-
-_Result = TypeVar("_Result")
 
 _TABLE_NAME_CHARACTERS = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.")
 _RETURN_VALUES = {
@@ -196,7 +193,7 @@ def path_elements(path: tree.Path) -> tuple[native.PathElement, ...]:
     return tuple([element for element in path.elements if element is not None])
 
 
-def _with_unprefixed_errors(work: Callable[[], _Result]) -> _Result:
+def _with_unprefixed_errors[Result](work: Callable[[], Result]) -> Result:
     try:
         return work()
     except DynamoError as error:

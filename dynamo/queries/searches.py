@@ -91,7 +91,7 @@ def _are_plain_numbers(elements: list[Any]) -> bool:
     """Whether all elements are valid numbers in a usual notation. They can then be packed without a canonical form."""
     try:
         joined = ",".join([element["N"] for element in elements]) + ","
-    except (KeyError, TypeError):
+    except KeyError, TypeError:
         return False
     is_one_each = joined.count(",") == sum(map(len, elements)) == len(elements)
     return is_one_each and _PLAIN_NUMBERS.fullmatch(joined) is not None

@@ -52,7 +52,7 @@ def decode_iterator(text: str, now_ms: int) -> ShardIterator:
         fields = state[:-_CHECKSUM_BYTES]
         *members, issued_at_ms = _FIELDS.unpack(fields)
         is_ours = version in (_VERSION, _VERSION_WITH_BRANCHES) and state[-_CHECKSUM_BYTES:] == _checksum(arn, fields)
-    except (ValueError, struct.error):
+    except ValueError, struct.error:
         is_ours = False
     if not is_ours:
         raise validation("Invalid ShardIterator")

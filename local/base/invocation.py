@@ -16,7 +16,7 @@ NAME = "trizone"
 DATA_VARIABLE = "TRIZONE_DATA"
 INSTALL_SDK = (
     "add it to Trizone's environment from a clone, with `pipx inject trizone-server ./client`,"
-    " `uv tool install . --with ./client` or `pip install ./client`"
+    " `uv tool install --python 3.14 . --with ./client` or `pip install ./client`"
 )
 
 

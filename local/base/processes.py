@@ -58,7 +58,7 @@ class ProcessRecord:
         try:
             fields = json.loads(text)
             return ProcessRecord(str(fields["name"]), int(fields["pid"]), float(fields["started_s"]))
-        except (ValueError, TypeError, KeyError):
+        except ValueError, TypeError, KeyError:
             return None
 
     @property
@@ -78,7 +78,7 @@ def identify(name: str, pid: int) -> ProcessRecord | None:
             return None
         return ProcessRecord(name, pid, start_time(process))
     # macOS denies access to the threads of a zombie.
-    except (psutil.Error, ValueError):
+    except psutil.Error, ValueError:
         return None
 
 
@@ -102,7 +102,7 @@ class ProcessTable:
     def _read(self, name: str) -> ProcessRecord | None:
         try:
             return ProcessRecord.from_json(self._path(name).read_text())
-        except (FileNotFoundError, UnicodeDecodeError):
+        except FileNotFoundError, UnicodeDecodeError:
             return None
 
     def find(self, name: str) -> ProcessRecord | None:

@@ -21,7 +21,7 @@ def translate(output: Path) -> None:
     sources = [module.replace(".", "/") + ".py" for module in hot_modules()]
     options = ["--config-file=", "--strict", "--explicit-package-bases", f"--cache-dir={output / 'cache'}"]
     options += [f"--python-version={sysconfig.get_python_version()}"]
-    # `make check` already reports the errors that these options hide, for the oldest supported Python.
+    # `make check` already reports the errors that these options hide.
     options += ["--follow-imports=silent", "--no-warn-unused-ignores"]
     extensions = mypycify(
         [*options, *sources],

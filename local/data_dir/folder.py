@@ -114,7 +114,7 @@ def _joined_node(home: Path) -> JoinedNode | None:
     path = home / "node.json"
     try:
         return JoinedNode.model_validate_json(path.read_bytes())
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     except ValidationError as error:
         raise CommandError(f"{path} is damaged", hint="restore it from a copy of the directory") from error
@@ -190,7 +190,7 @@ class ClusterFolder:
             return root.up_option
         try:
             source = Path(self._source_path.read_text(encoding="utf-8").removesuffix("\n"))
-        except (FileNotFoundError, UnicodeDecodeError):
+        except FileNotFoundError, UnicodeDecodeError:
             return self.option
         if not source.exists():
             # The file is gone. Use the directory's own copy if `up` would otherwise read an unrelated ./cluster.yaml.
@@ -268,7 +268,7 @@ class ClusterFolder:
         """Read the record of the nodes and routers that were added or removed. Raises CommandError."""
         try:
             return Members.model_validate_json(self._members_path.read_bytes())
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return Members()
         except ValidationError as error:
             hint = "restore it from a copy of the directory; it lists the nodes and routers that were added or removed"

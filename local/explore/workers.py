@@ -225,7 +225,7 @@ class Workers:
 
     def tests(
         self, wanted: Collection[str] | None, is_running: Callable[[], bool], limit_s: float | None = None
-    ) -> Generator[WaitingTest, None, None]:
+    ) -> Generator[WaitingTest]:
         """Yield each wanted test (None for all) when it is about to run. The caller must release it.
 
         The iteration ends with the command, or if nothing happens for `limit_s`.

@@ -75,7 +75,7 @@ def add_node(
     try:
         prepare_files(folder.settings())
         cluster.start_one(node_id)
-    except (CommandError, InterruptedByUser):
+    except CommandError, InterruptedByUser:
         if _never_joined(folder, surveyor.poll(), node_id):
             _discard(folder, node_id)
         raise
@@ -194,7 +194,7 @@ def add_router(folder: ClusterFolder, cluster: Supervisor, az: str = "", *, take
     try:
         prepare_files(folder.settings())
         cluster.start_one(router_id)
-    except (CommandError, InterruptedByUser):
+    except CommandError, InterruptedByUser:
         with folder.changing_members() as members:
             folder.write_members(members.without_router(router_id, has_served=False))
         raise

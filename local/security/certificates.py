@@ -210,7 +210,7 @@ def _ensure(authority: Authority, home: Path, uri: str, hosts: Sequence[str], is
 def _is_signed_by(certificate: x509.Certificate, authority: Authority) -> bool:
     try:
         certificate.verify_directly_issued_by(authority.certificate)
-    except (ValueError, TypeError, InvalidSignature):
+    except ValueError, TypeError, InvalidSignature:
         return False
     return True
 

@@ -31,7 +31,7 @@ def _chosen(folder: ClusterFolder, settings: ClusterSettings | None) -> str:
         return given
     try:
         return os.fsdecode((folder.path / _REMEMBERED).read_bytes()).removesuffix("\n")
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return ""
 
 

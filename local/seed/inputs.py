@@ -21,7 +21,7 @@ def version_of(path: Path) -> tuple[int, int] | None:
     """Return a value that changes with a file's content or a directory's entries, or None if the path is missing."""
     try:
         state = path.stat()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return state.st_mtime_ns, state.st_size
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from dynamo.arns import own_account
 from local.base.errors import CommandError
@@ -26,7 +26,6 @@ TEXT_CHARACTERS_MAX: Final = 1 << 14
 _VARIABLE: Final = re.compile(r"\$\{([^}]*)\}")
 _DYNAMIC_REFERENCE: Final = re.compile(r"\{\{resolve:([^{}]*)\}\}")
 _STACK_PARAMETER: Final = "AWS::StackName"
-_T = TypeVar("_T")
 _PSEUDO_PARAMETERS: Final = {
     "AWS::NoValue": None,
     "AWS::Partition": "aws",
@@ -56,7 +55,7 @@ class Effort:
         self._depth = 0
         self._steps = 0
 
-    def nested(self, node: Node, evaluate: Callable[[Node], _T]) -> _T:
+    def nested[T](self, node: Node, evaluate: Callable[[Node], T]) -> T:
         """Run `evaluate` as one nested step. Raises CommandError if the depth or step limit is exceeded."""
         self._steps += 1
         if self._depth >= DEPTH_MAX or self._steps > STEPS_MAX:

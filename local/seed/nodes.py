@@ -6,7 +6,7 @@ import json
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from local.base.errors import EXIT_USAGE, CommandError
 from runtime.texts import printable
@@ -23,7 +23,6 @@ _REPLACEMENT: Final = "\ufffd"
 _CONTROL: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x84\x86-\x9f]")
 _EMPTY_LAST_DOCUMENT: Final = re.compile(r"^---\s*\Z", re.MULTILINE)
 _JSON_TOKEN: Final = re.compile(r'("(?:[^"\\]++|\\.)*+")(\s*:)?|[\[\]{},]')
-_Error = TypeVar("_Error", bound=CommandError)
 
 # Returns whether a record may contain invalid values, which are then reported only if they are used.
 Tolerates = Callable[[dict[str, Any]], bool]
@@ -35,7 +34,7 @@ def refusal(where: str, reason: str, hint: str = "") -> CommandError:
     return CommandError(printable(f"{where}: {excerpt(reason)}"), hint=hint, exit_code=EXIT_USAGE)
 
 
-def recast(error: CommandError, kind: type[_Error]) -> _Error:
+def recast[Error: CommandError](error: CommandError, kind: type[Error]) -> Error:
     """Return a copy of `error` as an instance of `kind`."""
     return kind(str(error), hint=error.hint, exit_code=error.exit_code)
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from local.base.errors import EXIT_USAGE, CommandError
 from topology.base.addresses import join_address
@@ -24,13 +24,11 @@ DEFAULT_PATHS: Final = {
 }
 LINK_PATHS: Final = ("client_ca_file", "cert_file", "key_file", "policy_file")
 
-_S = TypeVar("_S", bound=Section)
-
 
 def with_absolute_paths(settings: ClusterSettings, base: Path) -> ClusterSettings:
     """Return `settings` with the relative paths of security files resolved against the directory `base`."""
 
-    def absolute(section: _S, keys: Iterable[str]) -> _S:
+    def absolute[S: Section](section: S, keys: Iterable[str]) -> S:
         paths = {key: str(base / os.path.expanduser(path)) for key in keys if (path := getattr(section, key))}
         return section.model_copy(update=paths)
 

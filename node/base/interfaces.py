@@ -8,7 +8,7 @@ from __future__ import annotations
 import functools
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Concatenate, ParamSpec, Protocol, TypeVar
+from typing import Concatenate, Protocol
 
 from replication.group import ReplicationSettings
 from replication.messages import PeerMessage
@@ -111,11 +111,7 @@ class ProcessOwner(Protocol):
     stop_process: Callable[[BaseException], None]
 
 
-Arguments = ParamSpec("Arguments")
-Owner = TypeVar("Owner", bound=ProcessOwner)
-
-
-def stops_process(
+def stops_process[Owner: ProcessOwner, **Arguments](
     method: Callable[Concatenate[Owner, Arguments], None],
 ) -> Callable[Concatenate[Owner, Arguments], None]:
     """Decorate an entry point so that any exception stops the process instead of failing only the calling task."""

@@ -8,12 +8,9 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import Generic, TypeVar
-
-Held = TypeVar("Held")
 
 
-class Durability(Generic[Held]):
+class Durability[Held]:
     """Numbers the write batches that contain journal writes, and holds back messages until their batch is synced."""
 
     def __init__(self) -> None:

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Sequence
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from dynamo.indexes import IndexDefinition
 from node.base.interfaces import Compute
@@ -23,8 +23,6 @@ from wire import data_pb2
 
 # Inputs up to this size run inline without a cost estimate. Even a transaction with 100 such inputs is fast.
 _TRIVIAL_BYTES_MAX: Final = 512
-
-T = TypeVar("T")
 
 
 class Deferred(Exception):
@@ -82,7 +80,7 @@ class Evaluator:
         work = 0 if inputs in self.known else len(indexes) * (json_work(old or b"") + json_work(new or b""))
         return self._result(inputs, work, partial(changes_of_records, tuple(indexes), key, old, new))
 
-    def _result(self, inputs: Hashable, work: int, function: Callable[[], T]) -> T:
+    def _result[T](self, inputs: Hashable, work: int, function: Callable[[], T]) -> T:
         if inputs not in self.known:
             if work > self._work_left:
                 self._deferred = (inputs, function) if work > INLINE_WORK_MAX else None

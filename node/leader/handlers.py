@@ -165,7 +165,7 @@ def handle_load(
         operation.kind = data_pb2.WRITE_ROWS if kind == data_pb2.LOAD_ROWS else data_pb2.PUT
         try:
             HANDLERS[operation.kind](context, proposal, session, operation)
-        except (Deferred, NotCached):
+        except Deferred, NotCached:
             operation.kind = kind
             raise
     else:

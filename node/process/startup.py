@@ -96,7 +96,7 @@ def run(start: StartOptions) -> None:
 
     try:
         uvloop.run(serve())
-    except (StoreDamaged, JournalCorrupt):
+    except StoreDamaged, JournalCorrupt:
         _close_damaged(store)
         raise
     # Bypass the shared batch, which may hold part of a turn.

@@ -36,7 +36,7 @@ def find_gap(folder: Path) -> str:
     """A description of the gap in the store in `folder`; empty if there is none or the files cannot be read."""
     try:
         has_gap = _has_gap(folder)
-    except (OSError, ValueError, IndexError, struct.error):
+    except OSError, ValueError, IndexError, struct.error:
         return ""  # a new store, or damage that RocksDB reports more precisely
     if not has_gap:
         return ""

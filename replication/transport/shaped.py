@@ -12,11 +12,11 @@ import asyncio
 import math
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
-from typing import Any, Generic
+from typing import Any
 
 import grpc.aio
 
-from replication.transport.shaping import Frame, LinkEffects, Shaper
+from replication.transport.shaping import LinkEffects, Shaper
 
 # The writer waits once this many bytes are in flight in one direction of a stream.
 PIPE_BYTES_MAX = 16 * 1024 * 1024
@@ -26,7 +26,7 @@ class LinkBroken(ConnectionError):
     """A fault rule broke the stream."""
 
 
-class ShapedPipe(Generic[Frame]):
+class ShapedPipe[Frame]:
     """One direction of one stream."""
 
     def __init__(self, effects: LinkEffects, monotonic: Callable[[], float], sample: Callable[[], float]) -> None:

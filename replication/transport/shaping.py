@@ -11,9 +11,6 @@ import math
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Generic, TypeVar
-
-Frame = TypeVar("Frame")
 
 # A silent stream is detected after keepalive_time_ms + keepalive_timeout_ms (wire.services).
 KEEPALIVE_S = 4.0
@@ -52,7 +49,7 @@ class LinkEffects:
 NO_EFFECTS = LinkEffects()
 
 
-class Shaper(Generic[Frame]):
+class Shaper[Frame]:
     """The queue of delayed frames for one direction of one stream."""
 
     def __init__(self, now: float, effects: LinkEffects) -> None:

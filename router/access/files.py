@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from access.accounts import Accounts, load_accounts
 from access.documents import FILE_BYTES_MAX
@@ -20,7 +20,6 @@ from topology.settings.yaml_lines import InvalidFile
 
 log = get_logger()
 
-T = TypeVar("T")
 
 POLL_INTERVAL_S: Final = 0.4
 
@@ -29,7 +28,7 @@ class UnusableFile(Exception):
     """A file is unreadable or invalid. The message names the file, the cause and, if there is one, the line."""
 
 
-class WatchedFile(Generic[T]):
+class WatchedFile[T]:
     """The parsed content of one file. The constructor raises UnusableFile."""
 
     def __init__(self, path: Path, parse: Callable[[bytes, str], T]) -> None:

@@ -76,7 +76,7 @@ class Recordings:
         try:
             access_key = orjson.loads(call.body[:_BODY_BYTES_MAX])["AccessKeyId"]
             is_valid = _ACCESS_KEY.fullmatch(access_key) is not None
-        except (ValueError, TypeError, KeyError):
+        except ValueError, TypeError, KeyError:
             is_valid = False
         if not is_valid:
             raise validation("AccessKeyId must be TZREC followed by 15 capital letters or digits")

@@ -76,5 +76,5 @@ def _stored_policy(text: str) -> Policy:
     """Parse a stored policy, or return UNREADABLE. A cluster without an access file stores policies unvalidated."""
     try:
         return parse_resource_policy(text)
-    except (InvalidPolicy, orjson.JSONDecodeError):
+    except InvalidPolicy, orjson.JSONDecodeError:
         return UNREADABLE

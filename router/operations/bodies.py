@@ -25,6 +25,6 @@ def parse_body(body: bytes) -> Any:
         # The parsers differ on very deep nesting, and on integers of more than 64 bits. Encoding fails for both.
         if len(body) > _SHALLOW_BYTES_MAX or _LONG_NUMBER in body.translate(_DIGITS_TO_ZERO):
             orjson.dumps(parsed)
-    except (msgspec.DecodeError, ValueError, TypeError, RecursionError):
+    except msgspec.DecodeError, ValueError, TypeError, RecursionError:
         return orjson.loads(body)
     return parsed

@@ -81,7 +81,7 @@ class Discovery:
                 response_deserializer=data_pb2.NodeStatus.FromString,
             )
             status = await call(data_pb2.StatusRequest(), timeout=limits.DISCOVERY_CALL_MS_MAX / 1000)
-        except (grpc.aio.AioRpcError, DecodeError, UnicodeError):  # UnicodeError: a malformed host name
+        except grpc.aio.AioRpcError, DecodeError, UnicodeError:  # UnicodeError: a malformed host name
             return
         finally:
             await channel.close()

@@ -147,7 +147,7 @@ class PrivateEngine:
         """Stop containerd, which is left running if dockerd was killed."""
         try:
             pid = int((self._runtime / "exec" / "containerd" / "containerd.pid").read_text())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return
         record = identify("containerd", pid)
         if record is not None and send(record, signal.SIGTERM):

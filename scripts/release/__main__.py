@@ -68,7 +68,7 @@ def release(root: Path, parts: Collection[str], tag: str | None) -> Path:
     """Check all prerequisites, build the parts, and return their directory."""
     version, commit = release_version(root, tag), clean_commit(root)
     if "npm" in parts and shutil.which("npm") is None:
-        raise CannotRun("the npm package needs Node.js 20 or later with npm, which is not on the PATH")
+        raise CannotRun("the npm package needs Node.js 26 with npm, which is not on the PATH")
     # A selection of parts must not replace a whole release, or be mistaken for one.
     target = root / "dist" / (version if len(parts) == len(PARTS) else "-".join([version, *parts]))
     with TemporaryDirectory(prefix="trizone-release-") as work, ExitStack() as stack:

@@ -11,9 +11,7 @@ import threading
 from collections.abc import Callable
 from dataclasses import dataclass
 from hashlib import sha256
-from typing import Generic, TypeVar
 
-_T = TypeVar("_T")
 _SECRET_BYTES = 32
 
 
@@ -22,13 +20,13 @@ class StoreFull(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class _Entry(Generic[_T]):
+class _Entry[T]:
     owner: str
-    value: _T
+    value: T
     expires_s: float
 
 
-class SecretStore(Generic[_T]):
+class SecretStore[T]:
     """Values that can be looked up by a random secret until they expire."""
 
     def __init__(self, now_s: Callable[[], float], lifetime_s: float, *, total_max: int, per_owner_max: int) -> None:
@@ -37,9 +35,9 @@ class SecretStore(Generic[_T]):
         self._total_max = total_max
         self._per_owner_max = per_owner_max
         self._lock = threading.Lock()
-        self._entries: dict[bytes, _Entry[_T]] = {}
+        self._entries: dict[bytes, _Entry[T]] = {}
 
-    def add(self, owner: str, value: _T) -> str:
+    def add(self, owner: str, value: T) -> str:
         """Return a new secret for `value`. An owner at its limit loses its oldest entry. Raises StoreFull."""
         secret, now_s = secrets.token_urlsafe(_SECRET_BYTES), self._now_s()
         with self._lock:
@@ -52,16 +50,16 @@ class SecretStore(Generic[_T]):
             self._entries[_digest(secret)] = _Entry(owner, value, now_s + self._lifetime_s)
         return secret
 
-    def get(self, secret: str) -> _T | None:
+    def get(self, secret: str) -> T | None:
         with self._lock:
             return self._unexpired(self._entries.get(_digest(secret)))
 
-    def take(self, secret: str) -> _T | None:
+    def take(self, secret: str) -> T | None:
         """Return the value and invalidate its secret. Returns None if the secret is unknown or has expired."""
         with self._lock:
             return self._unexpired(self._entries.pop(_digest(secret), None))
 
-    def _unexpired(self, entry: _Entry[_T] | None) -> _T | None:
+    def _unexpired(self, entry: _Entry[T] | None) -> T | None:
         return entry.value if entry is not None and entry.expires_s > self._now_s() else None
 
 

@@ -82,7 +82,7 @@ class ProblemReader:
         try:
             async with asyncio.timeout(limits.PROBLEM_CHECK_S_MAX):
                 return await self._checks[page]()
-        except (DynamoError, TimeoutError):
+        except DynamoError, TimeoutError:
             # Keep the previous result: an unresponsive cluster does not mean that a problem is resolved.
             return self._found[page]
 

@@ -10,7 +10,7 @@ import ssl
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import orjson
 
@@ -24,7 +24,6 @@ from wire.router_health import RouterHealth, fetch_health
 from wire.tls import Certificates
 from wire.tls_roles import ROUTER
 
-Report = TypeVar("Report")
 NO_RESPONSE_YET = "no response yet"
 
 
@@ -71,7 +70,7 @@ def forward_rule_command(router: RouterSettings, credentials: RouterCredentials,
     return ""
 
 
-class RouterReader(Generic[Report]):
+class RouterReader[Report]:
     """Polls other routers for a report, with one request in flight to each. Not thread-safe."""
 
     def __init__(self, fetch: Callable[[RouterSettings], Report]) -> None:

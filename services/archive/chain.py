@@ -37,7 +37,7 @@ class Base:
 
     @staticmethod
     def from_json(plain: dict[str, Any]) -> Base:
-        return Base(**plain | {"run": Run(**plain["run"])})
+        return Base(**{**plain, "run": Run(**plain["run"])})
 
 
 @dataclass(slots=True)

@@ -103,7 +103,7 @@ def _split(name: str, data: bytes) -> tuple[WrappedKey | str, bytes, bytes]:
         end = _START.size + header_bytes
         header: dict[str, Any] = orjson.loads(body[_START.size : end])
         key = str(header[_ROOT_KEY]) if _ROOT_KEY in header else WrappedKey(**header)
-    except (struct.error, ValueError, TypeError):
+    except struct.error, ValueError, TypeError:
         raise Damaged(f"{name} is damaged") from None
     return key, body[: end + _SALT_BYTES], body[end + _SALT_BYTES :]
 
@@ -170,7 +170,7 @@ class EncryptedArchive:
             elif not self._accepts_plaintext:
                 # This plaintext object may be forged, and encrypting it would make it look authentic.
                 return
-        except (ObjectMissing, Damaged):
+        except ObjectMissing, Damaged:
             return
         self.put(name, data)
 

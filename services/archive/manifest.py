@@ -52,7 +52,7 @@ class Manifest:
     @staticmethod
     def from_json(plain: dict[str, Any]) -> Manifest:
         chain, key = plain["chain"], plain.get("data_key")
-        return Manifest(**plain | {"chain": chain and Chain.from_json(chain), "data_key": key and WrappedKey(**key)})
+        return Manifest(**{**plain, "chain": chain and Chain.from_json(chain), "data_key": key and WrappedKey(**key)})
 
     def to_json(self) -> dict[str, Any]:
         """Return the JSON form. A plaintext backup omits the encryption fields, which older versions would reject."""
@@ -108,7 +108,7 @@ def read_manifest(store: ObjectStore, backup_id: str) -> Manifest:
             return manifest
     except ObjectMissing:
         raise Damaged(f"{name} is missing") from None
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         pass
     raise Damaged(f"{name} is damaged")
 

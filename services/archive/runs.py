@@ -10,12 +10,12 @@ from __future__ import annotations
 import heapq
 import struct
 from collections.abc import Iterable, Iterator, Sequence
+from compression import zstd
 from dataclasses import dataclass, field
 from operator import itemgetter
 from typing import Final
 
 from services.archive.stores import ObjectMissing, ObjectStore
-from services.archive.zstd import zstd
 from wire.changes import decode_changes
 
 # The size before compression. A merge holds one object per run. Not Final, because the simulation reduces it.

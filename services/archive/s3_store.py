@@ -219,7 +219,7 @@ class _Download:
 
         try:
             data: bytes = self._body.read(size)
-        except (exceptions.BotoCoreError, HTTPError):
+        except exceptions.BotoCoreError, HTTPError:
             self._body.close()
             response = self._get_object(Range=f"bytes={self._offset}-")
             if not self._etag or response.get("ETag") != self._etag or "ContentRange" not in response:

@@ -53,7 +53,7 @@ def _registered(target: Target, request: Json, now_ms: int) -> Json:
     """Return the target's stored form after a RegisterScalableTarget request. Omitted fields are unchanged."""
     if not target.capacity:
         raise validation("Validation failed for scalable target. Reason: PAY_PER_REQUEST table mode is not scalable.")
-    stored = dict(target.stored or {"CreatedMs": now_ms, "ScalingPolicies": []})
+    stored: Json = dict(target.stored or {"CreatedMs": now_ms, "ScalingPolicies": []})
     stored |= {name: request[member] for member, name in _STORED_NAMES.items() if member in request}
     if "MinimumUnits" not in stored or "MaximumUnits" not in stored:
         raise validation("Minimum and maximum capacity must be specified when registering a new scalable target")

@@ -8,19 +8,18 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from services.archive.runs import Damaged, read_object
 from services.archive.stores import ObjectStore, StoreUnavailable
 from services.jobs.cluster import Cluster
 
-T = TypeVar("T")
 # A check sleeps between objects, so that it works for about 1/N of the time.
 CHECK_TIME_DIVISOR: Final = 10
 PUT_S_MAX: Final = 10.0
 
 
-async def finish_write(cluster: Cluster, write: Callable[..., T], /, *arguments: Any) -> T:
+async def finish_write[T](cluster: Cluster, write: Callable[..., T], /, *arguments: Any) -> T:
     """Write an object in a thread. If the caller is cancelled, wait up to PUT_S_MAX for the write to finish."""
     is_cancelled = False
 

@@ -10,21 +10,20 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from dynamo.errors import DynamoError
 from dynamo.limits import STREAM_RECORDS_MAX
 from services.jobs.cluster import Cluster, PartitionMoved
 from wire import data_pb2
 
-T = TypeVar("T")
 RETRY_S: Final = 0.05
 # The number of attempts to read from a snapshot. Each can take `timeouts.operation_ms`, not counting elections.
 SNAPSHOT_ATTEMPTS: Final = 2
 States = dict[int, data_pb2.RecordingState]
 
 
-async def _with_retries(submit: Callable[[], Awaitable[T]]) -> T:
+async def _with_retries[T](submit: Callable[[], Awaitable[T]]) -> T:
     """Retry a request until it succeeds. Raises PartitionMoved, which retrying the same request cannot fix."""
     while True:
         try:

@@ -7,7 +7,7 @@ Invariant: a read includes everything that this process has counted, exactly onc
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from dynamo.errors import validation
 from dynamo.indexes import IndexDefinition
@@ -23,8 +23,6 @@ from wire.levels import CAPACITY_LEVEL
 READ_BYTES_MAX: Final = 64 << 20
 # The first save also has to create the hidden table.
 SAVE_NOW_S_MAX: Final = 4.0
-
-_T = TypeVar("_T")
 
 
 async def read_minutes(
@@ -47,14 +45,14 @@ async def save_now(cluster: Cluster) -> bool:
     return await cluster.part(Recorder).save_now(SAVE_NOW_S_MAX)
 
 
-async def _read(
+async def _read[T](
     cluster: Cluster,
     table: TableInfo,
     index: IndexDefinition | None,
     kind: Kind,
     interval_ms: tuple[int, int],
-    decode: Callable[[list[Record]], list[_T]],
-) -> list[_T]:
+    decode: Callable[[list[Record]], list[T]],
+) -> list[T]:
     resource_id, recorder = table.table_id if index is None else index.index_id, cluster.part(Recorder)
     # Older items may still be stored, because an idle cluster does not prune.
     start_ms = max(interval_ms[0], cluster.clock.wall_ms() - cluster.settings.capacity.history_hours * HOUR_MS)

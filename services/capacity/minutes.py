@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import Final, Literal, NamedTuple, TypeVar
+from typing import Final, Literal, NamedTuple
 
 from dynamo.throttling import Limit
 from dynamo.values import Item
@@ -13,7 +13,6 @@ MINUTE_S: Final = 60
 MINUTE_MS: Final = 60_000
 HOUR_MS: Final = 3_600_000
 
-_K = TypeVar("_K")
 
 # Rankings are by partition key, or by full key (`item_`, if there is a sort key). They count units or throttled events.
 Ranking = Literal["reads", "writes", "item_reads", "item_writes", "throttled", "item_throttled"]
@@ -28,7 +27,7 @@ class Samples(NamedTuple):
     maximum: float
 
 
-def add_samples(sums: dict[_K, Samples], key: _K, new: Samples) -> None:
+def add_samples[K](sums: dict[K, Samples], key: K, new: Samples) -> None:
     if (old := sums.get(key)) is not None:
         minimum, maximum = min(old.minimum, new.minimum), max(old.maximum, new.maximum)
         new = Samples(old.number + new.number, old.total + new.total, minimum, maximum)

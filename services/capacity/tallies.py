@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from heapq import nlargest
 from operator import itemgetter
-from typing import Final, TypeVar
+from typing import Final
 
 from dynamo.indexes import IndexDefinition
 from dynamo.keys import PARTITION_HASH_BYTES, KeyAttribute, KeySchema
@@ -32,11 +32,8 @@ _TALLY_BYTES: Final = 2500
 _SECOND_BYTES: Final = 70
 _RANGE_BYTES: Final = 320
 
-_K = TypeVar("_K")
-_N = TypeVar("_N", int, float)
 
-
-def add_counts(sums: dict[_K, _N], counts: Iterable[tuple[_K, _N]]) -> None:
+def add_counts[K, N: (int, float)](sums: dict[K, N], counts: Iterable[tuple[K, N]]) -> None:
     for key, count in counts:
         sums[key] = sums.get(key, 0) + count
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import dropwhile, takewhile
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 import orjson
 
@@ -18,8 +18,6 @@ from dynamo.records import record_json, record_size
 from dynamo.values import Item
 from runtime.json_type import Json
 from services.exports.export_filter import ExportFilter
-
-_Row = TypeVar("_Row", tuple[bytes, bytes], tuple[bytes, int, bytes, bytes])
 
 
 class Source(Protocol):
@@ -66,7 +64,9 @@ class Lines:
                 text = self._change(key, time_us, old, new) if accepts(new or old) else b""
                 yield Line(key, sum(record_size(record) for record in (old, new) if record), text)
 
-    def _in_range(self, rows: Iterator[_Row]) -> Iterator[_Row]:
+    def _in_range[Row: (tuple[bytes, bytes], tuple[bytes, int, bytes, bytes])](
+        self, rows: Iterator[Row]
+    ) -> Iterator[Row]:
         start, end = self._keys
         return takewhile(lambda row: not end or row[0] < end, dropwhile(lambda row: row[0] < start, rows))
 

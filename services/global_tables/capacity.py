@@ -103,7 +103,7 @@ def _target_settings(key: Key, target: Json, before: Json, values: dict[Key, Any
     policies = [policy | {"CreatedMs": now_ms} for policy in target["ScalingPolicies"]]
     registered: dict[Key, Any] = {key: target | kept | {"ScalingPolicies": policies}}
     units_key = key._replace(name="ReadCapacityUnits" if key.name == _READ_SCALING else "WriteCapacityUnits")
-    units = values.get(units_key, before.get(units_key.name, 1))
+    units: Any = values.get(units_key, before.get(units_key.name, 1))
     within = min(max(units, target["MinimumUnits"]), target["MaximumUnits"])
     return registered if within == units else registered | {units_key: within}
 

@@ -70,7 +70,7 @@ async def read_own(cluster: Cluster) -> Json:
         try:
             async with asyncio.timeout(JOBS_TIMEOUT_S):
                 jobs = {job.id: job for job in await cluster.jobs.all_of(REPLICATION, unfinished=True)}
-        except (DynamoError, TimeoutError):
+        except DynamoError, TimeoutError:
             problem = "its nodes are not responding"
     now_ms = cluster.clock.wall_ms()
     replicas = [replica_row(one.name, one.region, group, jobs.get(job_id_of(group)), now_ms) for one, group in tables]

@@ -7,9 +7,9 @@ import io
 import re
 import zlib
 from collections.abc import Iterator
+from compression import zstd
 from typing import IO, Final, NamedTuple, cast
 
-from services.archive.zstd import zstd
 from services.imports.checks import ItemRules, Put
 from services.imports.csv_items import CsvOptions, read_csv
 from services.imports.entries import BINARY_MARK, Entry, InputFault, Place, excerpt

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from typing import Final, TypeVar
+from typing import Final
 
 from runtime.json_type import Json
 from services.archive.stores import BadName, BucketMissing, ObjectInfo, ObjectStore, StoreRefused, StoreUnavailable
@@ -19,7 +19,6 @@ from services.jobs.context import Context
 from services.jobs.leases import Lease
 from services.jobs.waiting import await_checking
 
-T = TypeVar("T")
 STALLED_MS_MAX: Final = 3_600_000
 
 
@@ -59,7 +58,7 @@ class Intake:
         finally:
             self._batches = None
 
-    async def interruptibly(self, work: Awaitable[T]) -> T:
+    async def interruptibly[T](self, work: Awaitable[T]) -> T:
         """Await slow work on a bucket. Cancel it and raise if the job is stopping (Stopped) or its table is deleted."""
 
         def check() -> None:

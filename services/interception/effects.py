@@ -6,7 +6,7 @@ Invariant: the stored data is consistent with the response, and a request that w
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import orjson
 
@@ -25,7 +25,6 @@ from services.interception.rules import Rule
 from services.jobs.client import AwaitedCall
 from services.jobs.cluster import Cluster
 
-T = TypeVar("T")
 Response = bytes | DynamoError
 # Whether the fault was injected, and the response.
 Result = tuple[bool, Response]
@@ -38,7 +37,7 @@ class Effects:
         self._cluster = cluster
         self._operations = operations
 
-    async def compute(self, size: int, work: Callable[..., T], *arguments: Any) -> T:
+    async def compute[T](self, size: int, work: Callable[..., T], *arguments: Any) -> T:
         """Call `work`, in a thread if its input of `size` bytes would hold up the event loop."""
         return await self._cluster.offload(work, *arguments) if size > LIGHT_TEXTS_BYTES_MAX else work(*arguments)
 

@@ -242,7 +242,7 @@ def _parse(call: LoggedCall) -> tuple[Json, RequestFacts] | None:
         if is_large(call.body):
             check_size(call.target, call.body)
         request = loads(call.body)
-    except (DynamoError, orjson.JSONDecodeError):
+    except DynamoError, orjson.JSONDecodeError:
         return None
     return (request, facts_of(call.operation, request)) if isinstance(request, dict) else None
 

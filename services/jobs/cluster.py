@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import random
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from dynamo.errors import DynamoError, resource_not_found
 from router.access.authorizer import Authorizer
@@ -32,8 +32,6 @@ from topology.catalog.tables import TableInfo
 from topology.settings.cluster import ClusterSettings
 from wire import catalog_pb2, data_pb2
 from wire.tls import Certificates
-
-_Part = TypeVar("_Part")
 
 
 def confirmed_call(region: str = SYSTEM_REGION) -> AwaitedCall:
@@ -101,9 +99,9 @@ class Cluster:
         self.parts: dict[object, Any] = {}
         self.regions: Regions = regions_of(self)
 
-    def part(self, kind: type[_Part]) -> _Part:
+    def part[Part](self, kind: type[Part]) -> Part:
         """Return this process's instance of a class that a feature lists in `Feature.parts`."""
-        part: _Part = self.parts[kind]
+        part: Part = self.parts[kind]
         return part
 
     def new_id(self) -> str:

@@ -6,13 +6,11 @@ import asyncio
 import copy
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from services.jobs.cluster import Cluster
 from services.jobs.delivery_reports import RouterChannel
 from services.jobs.table import Job
-
-T = TypeVar("T")
 
 
 class JobList:
@@ -46,7 +44,7 @@ class Context:
         """Return a copy whose users together occupy at most this many of the worker's threads."""
         free = asyncio.Semaphore(threads_max)
 
-        async def offload(work: Callable[..., T], /, *arguments: Any) -> T:
+        async def offload[T](work: Callable[..., T], /, *arguments: Any) -> T:
             async with free:
                 return await self.cluster.offload(work, *arguments)
 

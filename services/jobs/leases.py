@@ -100,7 +100,7 @@ class Lease:
                 async with asyncio.timeout(self._until_s - sent_s):
                     # `rising` keeps a timed-out write that arrives late from undoing a later one.
                     written = await self._table.update(self.job, changes, same=("lease_counter",), rising="renewals")
-            except (DynamoError, TimeoutError):
+            except DynamoError, TimeoutError:
                 await asyncio.sleep(RETRY_S)
                 continue
             if written is None:

@@ -5,9 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Final, TypeVar
+from typing import Final
 
-T = TypeVar("T")
 CHECK_S: Final = 0.25
 
 
@@ -23,7 +22,7 @@ async def take_signal(event: asyncio.Event, timeout_s: float | None) -> None:
     event.clear()
 
 
-async def await_checking(work: Awaitable[T], check: Callable[[], object]) -> T:
+async def await_checking[T](work: Awaitable[T], check: Callable[[], object]) -> T:
     """Await `work`, and call `check` regularly while it lasts. An exception from `check` cancels the work."""
     running = asyncio.ensure_future(work)
     try:

@@ -55,7 +55,7 @@ def checked_policy(policy: str) -> str:
         raise errors.limit_exceeded(f"A key policy can have at most {POLICY_BYTES_MAX} bytes")
     try:
         statements = orjson.loads(policy)["Statement"]
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         statements = None
     if not statements or not isinstance(statements, dict | list):
         raise KmsRefused("MalformedPolicyDocumentException", "A key policy must be a JSON object with a Statement")

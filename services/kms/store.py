@@ -40,7 +40,7 @@ def _record(kind: str, region: str, name: str, spec: Json) -> Job:
 def key_of(record: Job) -> Key:
     """Decode a stored key, without applying the rotations that have become due."""
     known = {name: value for name, value in record.spec.items() if name in Key.__dataclass_fields__}
-    return Key(**known | {"rotations": tuple(map(tuple, known["rotations"]))})
+    return Key(**{**known, "rotations": tuple(map(tuple, known["rotations"]))})
 
 
 def _alias_of(record: Job) -> Alias:

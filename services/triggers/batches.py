@@ -84,7 +84,7 @@ def reported_failure(response: bytes, batch: Sequence[Record]) -> DeliveryFailur
         if listed in (None, []):
             return None
         first = min(places[one["itemIdentifier"]] for one in listed)
-    except (ValueError, AttributeError, KeyError, TypeError):
+    except ValueError, AttributeError, KeyError, TypeError:
         return DeliveryFailure("invalid response; expected batchItemFailures with sequence numbers from this batch")
     return DeliveryFailure(f"the function reported record {batch[first].number} as failed", taken=first)
 

@@ -113,7 +113,7 @@ class _Kinesis:
             return DeliveryFailure(str(error))
         try:
             codes = [str(one.get("ErrorCode") or "") for one in orjson.loads(response.body)["Records"]]
-        except (ValueError, KeyError, TypeError, AttributeError):
+        except ValueError, KeyError, TypeError, AttributeError:
             codes = []
         return codes if response.status == 200 and len(codes) == len(entries) else DeliveryFailure(str(response))
 

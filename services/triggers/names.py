@@ -7,12 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TypeVar
 
 from topology.settings.cluster import ClusterSettings
 from topology.settings.functions import NAME, DestinationSettings, FunctionSettings, is_url
-
-Named = TypeVar("Named", FunctionSettings, DestinationSettings)
 
 
 def name_in(arn: str) -> str:
@@ -59,7 +56,9 @@ class Names:
     def path_of(self, kind: type[FunctionSettings | DestinationSettings], name: str) -> Path:
         return self._folder / ("functions" if kind is FunctionSettings else "failure_destinations") / f"{name}.json"
 
-    def _find(self, kind: type[Named], configured: Sequence[Named], name: str) -> Named:
+    def _find[Named: (FunctionSettings, DestinationSettings)](
+        self, kind: type[Named], configured: Sequence[Named], name: str
+    ) -> Named:
         if not NAME.fullmatch(name):
             raise LookupError(f"{name!r} is not a valid name")
         path = self.path_of(kind, name)
@@ -76,5 +75,5 @@ class Names:
         """Return the base for relative paths: the folder of the file given to `trizone up`, or the data folder."""
         try:
             return Path((self._folder / "settings-file").read_text(encoding="utf-8").removesuffix("\n")).parent
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return self._folder

@@ -162,7 +162,7 @@ class _Process:
             reason = f"timed out after {timeout_s:g} s"
         except asyncio.LimitOverrunError:
             reason = f"the result is longer than {RESPONSE_BYTES_MAX} bytes"
-        except (asyncio.IncompleteReadError, OSError):
+        except asyncio.IncompleteReadError, OSError:
             status = await self.end()
             reason = f"the process exited with {'signal' if status < 0 else 'status'} {abs(status)}"
         await self.end()

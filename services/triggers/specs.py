@@ -90,7 +90,8 @@ def destination_of(spec: Json) -> str:
 
 def revised(before: Json, request: Json, region: str, now_ms: int) -> Json:
     """Apply a create or update request to a spec, and validate the result. Raises InvalidParameterValueException."""
-    spec = before | {name: one for name, one in request.items() if name in _STORED} | {"LastModified": now_ms / 1000}
+    spec = before | {name: one for name, one in request.items() if name in _STORED}
+    spec["LastModified"] = now_ms / 1000
     _check_source(spec.get("EventSourceArn", ""), request)
     if request.get("KMSKeyArn"):
         raise invalid("KMSKeyArn is not supported by this version of Trizone: it cannot encrypt filter criteria.")

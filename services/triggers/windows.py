@@ -50,7 +50,7 @@ def state_in(result: bytes) -> bytes | None:
         # Not orjson, which would round integers of more than 64 bits.
         state = json.loads(result)["state"]
         text = json.dumps({} if state is None else state, ensure_ascii=False, separators=(",", ":"))
-    except (ValueError, KeyError, TypeError, RecursionError):
+    except ValueError, KeyError, TypeError, RecursionError:
         return None
     return text.encode(errors="backslashreplace")
 

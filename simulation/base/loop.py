@@ -12,12 +12,11 @@ from collections import deque
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from contextvars import Context
-from typing import Any, TypeVar
+from typing import Any
 
 from runtime.clock import Clock
 
 Later = Callable[[float, Callable[[], None]], None]
-_Result = TypeVar("_Result")
 # The number of rounds of cancellation within which the tasks of a dead process must end.
 _SHUTDOWN_ROUNDS_MAX = 100
 # More callbacks than this after one action indicate an endless loop in which no time passes.
@@ -54,7 +53,7 @@ class ProcessDied(Exception):
     """The process died before it had finished, or even started, the work that was given to it."""
 
 
-async def run_on(loop: VirtualLoop, work: Coroutine[Any, Any, _Result]) -> _Result:
+async def run_on[Result](loop: VirtualLoop, work: Coroutine[Any, Any, Result]) -> Result:
     """Run `work` in another simulated process and wait for it. Asyncio cannot await a task of another loop.
 
     Raises ProcessDied rather than CancelledError, which would silently end the caller's own task.
@@ -64,7 +63,7 @@ async def run_on(loop: VirtualLoop, work: Coroutine[Any, Any, _Result]) -> _Resu
     await done.wait()
     if task.cancelled():
         raise ProcessDied
-    result: _Result = task.result()
+    result: Result = task.result()
     return result
 
 

@@ -60,7 +60,7 @@ class WorkerProcess(RouterProcess):
         self._world.trace_event(f"the worker of {self.name} starts the {job.kind} job {job.id}")
         try:
             await kind.run(context, lease)
-        except* (DynamoError, LeaseLost, StoreUnavailable):
+        except* DynamoError, LeaseLost, StoreUnavailable:
             raise
         except* Exception as errors:
             self._task_failed(errors)

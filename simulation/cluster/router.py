@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from access.callers import UNRESTRICTED
 from dynamo.errors import DynamoError
@@ -40,7 +40,6 @@ REGION = "us-east-1"
 # The body of a successful response, an error, or None if the connection broke before the response.
 Reply = bytes | DynamoError | None
 OnResponse = Callable[[Reply], None]
-_Result = TypeVar("_Result")
 _CallRouter = Callable[["RouterProcess", str, RegionRequest], Coroutine[Any, Any, RegionAnswer]]
 _THREAD_S = 0.005
 # Time to wait for the nodes to confirm the root key and for the jobs table to be encrypted.
@@ -142,7 +141,7 @@ class RouterProcess(Incarnation):
             self._task_failed(error)
             raise
 
-    async def _offload(self, function: Callable[..., _Result], *arguments: Any) -> _Result:
+    async def _offload[Result](self, function: Callable[..., Result], *arguments: Any) -> Result:
         """Simulate a thread: run `function` between two delays, during which the process may die or lose a lease."""
         await asyncio.sleep(self._randomness.expovariate(1 / _THREAD_S))
         result = function(*arguments)

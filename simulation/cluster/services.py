@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from node.background.expiry import ExpirySweeper
 from node.background.leaders import LeaderDaemon
@@ -23,10 +23,8 @@ from simulation.network.pipes import Pipes, Server
 from topology.settings.cluster import ClusterSettings
 from wire import catalog_pb2, data_pb2, services
 
-T = TypeVar("T")
 
-
-async def _run_inline(work: Callable[..., T], /, *arguments: Any) -> T:
+async def _run_inline[T](work: Callable[..., T], /, *arguments: Any) -> T:
     return work(*arguments)
 
 

@@ -11,7 +11,6 @@ from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TypeVar
 
 from dax.attribute_lists import Names
 from dax.cache.record import Record
@@ -31,7 +30,6 @@ from topology.catalog.tables import TableInfo
 from topology.settings.cluster import ClusterSettings
 from wire import catalog_pb2
 
-_Result = TypeVar("_Result")
 _SLOW_S = 0.8
 LATE_S_MAX = 6.0
 _TABLE_INFO = TableInfo(
@@ -123,11 +121,13 @@ class ModelDatabase:
         if self.rng.random() < 0.8:
             self.world.at(self.rng.uniform(0.0, self.rng.choice((0.05, 1.0, LATE_S_MAX))), apply)
 
-    async def request(self, life: Incarnation, effect: Callable[[], _Result], *, is_write: bool = False) -> _Result:
+    async def request[Result](
+        self, life: Incarnation, effect: Callable[[], Result], *, is_write: bool = False
+    ) -> Result:
         """Run `effect` in the database on behalf of a process. Raises DynamoError."""
-        response: asyncio.Future[_Result | DynamoError] = asyncio.get_running_loop().create_future()
+        response: asyncio.Future[Result | DynamoError] = asyncio.get_running_loop().create_future()
 
-        def respond(delay_s: float, outcome: _Result | DynamoError) -> None:
+        def respond(delay_s: float, outcome: Result | DynamoError) -> None:
             life.later(delay_s, lambda: None if response.done() else response.set_result(outcome))
 
         extra_s = self.conditions.delay_s.get(life.name, 0.0)
@@ -157,7 +157,7 @@ class ModelDatabase:
         return self._plan.database_latency_s * self.rng.uniform(0.1, 1.9)
 
 
-def _outcome_of(effect: Callable[[], _Result]) -> _Result | DynamoError:
+def _outcome_of[Result](effect: Callable[[], Result]) -> Result | DynamoError:
     try:
         return effect()
     except DynamoError as error:

@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from dynamo.errors import DynamoError
 from simulation.base.dax_plan import DRIFT_MAX
@@ -18,7 +18,6 @@ from simulation.dax.clients import DaxClients
 from simulation.dax.model import Conditions
 from simulation.dax.nodes import CacheCluster, CacheProcess
 
-_Result = TypeVar("_Result")
 _REQUEST_S_MAX = 5.0
 # Long enough for a value to reach every node.
 _SPREAD_S = 0.1
@@ -135,8 +134,8 @@ class Scenarios:
         reader = self._any_process()
         return self._do(reader, partial(self._clients.read, reader, [key]))[key]
 
-    def _do(self, process: CacheProcess, work: Callable[[], Coroutine[Any, Any, _Result]]) -> _Result:
-        task: asyncio.Task[_Result] = process.life.loop.create_task(work())
+    def _do[Result](self, process: CacheProcess, work: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
+        task: asyncio.Task[Result] = process.life.loop.create_task(work())
         self._world.run_until(self._world.now + _REQUEST_S_MAX, task.done)
         if not task.done() or task.exception():
             why = repr(task.exception()) if task.done() else "no response"

@@ -11,7 +11,7 @@ import random
 from collections.abc import Callable, Coroutine, Iterable, Iterator
 from dataclasses import replace
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from runtime.json_type import Json
 from services.jobs.kinds import Kind
@@ -52,8 +52,6 @@ _STEP_PAUSE_S = 0.5
 _WORKER_FAULT_INTERVAL_S = 2.5
 # The maximum offset between two clocks (simulation.base.clock). These runs have no clock jumps.
 _CLOCK_ERROR_S = 2.1
-
-_Result = TypeVar("_Result")
 
 
 def draw_region(rng: random.Random, name: str) -> Knobs:
@@ -166,14 +164,14 @@ class EverythingRun:
         self.table.transaction_keys.update(map(item_text, keys))
 
     # ------------------------------------------------------------------ waiting
-    def _start(self, work: Coroutine[Any, Any, _Result]) -> asyncio.Task[_Result]:
+    def _start[Result](self, work: Coroutine[Any, Any, Result]) -> asyncio.Task[Result]:
         return self.home.cluster.clients.loop.create_task(work)
 
-    def complete(self, what: str, work: Coroutine[Any, Any, _Result]) -> _Result:
+    def complete[Result](self, what: str, work: Coroutine[Any, Any, Result]) -> Result:
         """Run the simulation until `work` finishes, and return its result. Raises Violation on a timeout."""
         return self._result_of(what, self._start(work))
 
-    def _result_of(self, what: str, task: asyncio.Task[_Result]) -> _Result:
+    def _result_of[Result](self, what: str, task: asyncio.Task[Result]) -> Result:
         self._wait_until_no(lambda: [] if task.done() else [f"clients cannot {what}"])
         try:
             return task.result()

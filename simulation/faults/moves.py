@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import random
-from typing import Any, TypeVar
+from typing import Any, cast
 
 import grpc
 import grpc.aio
@@ -22,7 +22,8 @@ from wire import catalog_pb2, data_pb2, services
 # Seconds at pace 1.
 _CALL_TIMEOUT_S = 1.0
 _TRIES_MAX = 6
-_Reply = TypeVar("_Reply", data_pb2.MoveReply, data_pb2.NodeReply, data_pb2.SplitReply)
+
+type _Reply = data_pb2.MoveReply | data_pb2.NodeReply | data_pb2.SplitReply
 
 
 class Operator:
@@ -71,12 +72,14 @@ class Operator:
         request = catalog_pb2.ChangeNode(node_id=node_id, change=catalog_pb2.DRAIN_NODE)
         self._request(f"a drain of {node_id}", services.ADMIN_SET_NODE, request, data_pb2.NodeReply)
 
-    def _request(self, what: str, path: str, request: Any, reply_type: type[_Reply]) -> None:
+    def _request[Reply: _Reply](self, what: str, path: str, request: Any, reply_type: type[Reply]) -> None:
         self._cluster.clients.loop.create_task(
             self._send_with_retries(what, path, request, reply_type), name="operator"
         )
 
-    async def _send_with_retries(self, what: str, path: str, request: Any, reply_type: type[_Reply]) -> None:
+    async def _send_with_retries[Reply: _Reply](
+        self, what: str, path: str, request: Any, reply_type: type[Reply]
+    ) -> None:
         """Send the request until the catalog's leader accepts or refuses it, at most `_TRIES_MAX` times."""
         pace, node_id = self._cluster.knobs.pace, self._randomness.choice([*self._cluster.machines])
         for _ in range(_TRIES_MAX):
@@ -90,7 +93,7 @@ class Operator:
             node_id = (reply.leader if reply is not None else "") or self._randomness.choice([*self._cluster.machines])
             await asyncio.sleep(self._randomness.uniform(0.05, 0.3) * pace)
 
-    async def call(self, node_id: str, path: str, request: Any, reply_type: type[_Reply]) -> _Reply | None:
+    async def call[Reply: _Reply](self, node_id: str, path: str, request: Any, reply_type: type[Reply]) -> Reply | None:
         """Call one node and return its reply, or None if the call fails."""
         cluster = self._cluster
         if node_id not in cluster.machines:
@@ -100,7 +103,7 @@ class Operator:
             path, request_serializer=type(request).SerializeToString, response_deserializer=reply_type.FromString
         )
         try:
-            reply: _Reply = await call(request, timeout=_CALL_TIMEOUT_S * cluster.knobs.pace)
+            reply = await call(request, timeout=_CALL_TIMEOUT_S * cluster.knobs.pace)
         except grpc.aio.AioRpcError:
             return None
-        return reply
+        return cast(Reply, reply)

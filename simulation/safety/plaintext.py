@@ -11,6 +11,7 @@ from __future__ import annotations
 import re
 import struct
 from collections.abc import Callable, Mapping
+from compression import zstd
 from dataclasses import replace
 from typing import Any
 
@@ -18,7 +19,6 @@ from dynamo.keys import PARTITION_HASH_BYTES, combined_hash, delimited_end
 from node.storage import keyspace
 from node.storage.in_memory import MemoryStore
 from replication.ports import Family
-from services.archive.zstd import zstd
 from simulation.base.table import TABLE_KEY
 from simulation.base.world import World
 from wire import catalog_pb2 as pb

@@ -7,9 +7,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
-Fact = TypeVar("Fact")
 # Polling takes CPU time from the processes being waited for, so the interval grows during a long wait.
 PAUSE_MIN_S, PAUSE_MAX_S = 0.05, 0.5
 PAUSE_PER_SECOND_WAITED = 0.05
@@ -19,7 +17,7 @@ class NeverHappened(AssertionError):
     """The condition did not become true before the timeout."""
 
 
-def wait_until(look: Callable[[], Fact | None], *, timeout_s: float, what: str) -> Fact:
+def wait_until[Fact](look: Callable[[], Fact | None], *, timeout_s: float, what: str) -> Fact:
     """Poll `look` and return its first truthy result. Raises NeverHappened, naming `what`, on a timeout."""
     began = time.monotonic()
     while True:

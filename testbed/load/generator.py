@@ -217,7 +217,7 @@ class Generator:
         """Build an update with optimistic locking, which fails if the item changed since this worker last saw it."""
         number = self._choose()
         request = self._update_of(number)
-        body = request.body | {"ReturnValues": "UPDATED_NEW", "ReturnValuesOnConditionCheckFailure": "ALL_OLD"}
+        body = {**request.body, "ReturnValues": "UPDATED_NEW", "ReturnValuesOnConditionCheckFailure": "ALL_OLD"}
         seen = self._revisions.get(number)
         body["ConditionExpression"] = "attribute_exists(pk)" if seen is None else f"{REVISION} = :seen"
         if seen is not None:

@@ -121,7 +121,9 @@ def load(text: str | bytes, source: str) -> Workload:
         raise WorkloadError(source, problems)
     # An empty section, such as a bare `keys:`, selects the defaults.
     optional = ("keys", "fields", "table")
-    given = {key: {} if part is None and key in optional else part for key, part in document.value.items()}
+    given: dict[str, Any] = {
+        key: {} if part is None and key in optional else part for key, part in document.value.items()
+    }
     workload = None
     try:
         workload = Workload.model_validate(given)

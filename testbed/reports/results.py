@@ -6,7 +6,7 @@ Invariant: a file of another version or kind is rejected instead of being misrea
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from pydantic import TypeAdapter, ValidationError
 
@@ -22,10 +22,7 @@ class Versioned(Protocol):
     def format(self) -> int: ...
 
 
-Result = TypeVar("Result", bound=Versioned)
-
-
-def read_result(path: Path, adapter: TypeAdapter[Result], source: str, version: int) -> Result:
+def read_result[Result: Versioned](path: Path, adapter: TypeAdapter[Result], source: str, version: int) -> Result:
     """Read and validate a result file. Raises ResultUnreadable or OSError.
 
     `source` names the kind of run in error messages, such as "a load test".

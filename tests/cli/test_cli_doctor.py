@@ -26,10 +26,10 @@ STOPPED = {"name": "n1", "node": "n1", "state": "stopped", "bytes": 5, "findings
 @pytest.mark.parametrize(
     ("finding", "level", "expected"),
     [
-        (installation.python_finding((3, 11, 2), optimised=True), Level.OK, "3.11.2"),
-        (installation.python_finding((3, 11, 2), optimised=False), Level.WARNING, "without profile-guided"),
+        (installation.python_finding((3, 13, 2), optimised=True), Level.PROBLEM, "needs 3.14"),
+        (installation.python_finding((3, 14, 2), optimised=False), Level.WARNING, "without profile-guided"),
         (installation.python_finding((3, 14, 2), optimised=True), Level.OK, "3.14.2"),
-        (installation.python_finding((3, 15, 0), optimised=True), Level.PROBLEM, "needs 3.11 to 3.14"),
+        (installation.python_finding((3, 15, 0), optimised=True), Level.PROBLEM, "needs 3.14"),
         (installation.package_finding(["a>=1"], [], {"a": "2rc1"}), Level.OK, "all versions are supported"),
         (installation.package_finding(["a>=1"], ["a==1", "b==1"], {"a": "2", "b": "2"}), Level.OK, "lock: a 2"),
         (installation.package_finding(["a"], [], {}), Level.PROBLEM, "not installed: a"),

@@ -91,7 +91,7 @@ def company_network(cleanup: ExitStack) -> str:
         ip("netns", "add", name)
         cleanup.callback(ip, "netns", "delete", name)
         ip("link", "add", name, "type", "veth", "peer", "name", "eth0", "netns", name)
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return ""
     for where, device, address in (((), name, CLUSTER_SIDE), (("-n", name), "eth0", COMPANY_SIDE)):
         ip(*where, "address", "add", f"{address}/30", "dev", device)

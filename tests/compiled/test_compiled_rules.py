@@ -8,7 +8,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from syntax_trees import parse_source
 
 from local.compiling.build import hot_modules
 from runtime import compiled
@@ -23,7 +22,7 @@ def is_bare_final_of_floats(constant: ast.AnnAssign) -> bool:
 
 
 def miscompiled_patterns(source: str) -> Iterator[str]:
-    for function in ast.walk(parse_source(source)):
+    for function in ast.walk(ast.parse(source)):
         if isinstance(function, ast.AsyncFunctionDef):
             yield f"{function.name}: a coroutine"
         if isinstance(function, ast.AnnAssign) and is_bare_final_of_floats(function):

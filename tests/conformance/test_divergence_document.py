@@ -8,7 +8,6 @@ from functools import cache
 from pathlib import Path
 
 import pytest
-from syntax_trees import parse_source
 
 pytestmark = pytest.mark.unit
 
@@ -26,7 +25,7 @@ def rows() -> list[str]:
 
 @cache
 def functions_in(path: Path) -> set[str]:
-    nodes = ast.walk(parse_source(path.read_text(encoding="utf-8")))
+    nodes = ast.walk(ast.parse(path.read_text(encoding="utf-8")))
     return {node.name for node in nodes if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)}
 
 

@@ -292,7 +292,7 @@ def mutated_item(rng: random.Random, item: object) -> object:
         if isinstance(item, bytes):
             try:
                 return items(*mutated_item(rng, list(decoded(item)) or [0]))
-            except (cbor2.CBORError, TypeError):
+            except cbor2.CBORError, TypeError:
                 return mutated_bytes(rng, item)
     scalar = rng.choice([None, True, -1, rng.randrange(28), 1 << 70, 1.5, float("nan"), "", "a", b"", b"\xff", [], {}])
     tagged = cbor2.CBORTag(rng.choice([2, 4, 3321, 3322, 3323, 3324]), rng.choice([scalar, [scalar, scalar]]))

@@ -15,7 +15,7 @@ import pytest
 from deploy.docker import EngineError
 from deploy.image import ROOT, _drop_old_images, check_image, file_problems, source_files
 
-PACKAGES = "/opt/trizone/lib/python3.11/site-packages"
+PACKAGES = "/opt/trizone/lib/python3.14/site-packages"
 
 
 @pytest.fixture

@@ -37,9 +37,10 @@ def test_the_readme_selects_a_supported_python() -> None:
     """The installer's own Python may be too new."""
     supported = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["requires-python"]
     readme = (ROOT / "README.md").read_text(encoding="utf-8")
-    assert f"uv tool install --python '{supported}' " in readme
     (version,) = re.findall(r"pipx install --python python(\S+)", readme)
+    assert f"uv tool install --python {version} " in readme
     assert version in SpecifierSet(supported)
+    assert version == (ROOT / ".python-version").read_text().strip()
 
 
 def test_no_page_installs_trizone_by_name_from_a_package_registry() -> None:

@@ -189,7 +189,7 @@ def test_corrupt_sst_index_never_yields_offsets_beyond_the_end_of_the_file(tmp_p
             os.pwrite(file.fileno(), rng.randbytes(4), at)
             try:
                 assert read_index(path).offsets[-1] < len(intact)
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 rejected_count += 1
             os.pwrite(file.fileno(), intact[at : at + 4], at)
     assert rejected_count

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import platform
 import re
 import shutil
 import subprocess
@@ -57,12 +58,12 @@ def test_make_target_installs_only_the_extras_it_needs(copy: Path, target: str, 
     assert re.findall(r"'\.\[(\w+)\]'", make(copy, "--dry-run", target).stdout) == extras
 
 
-@pytest.mark.parametrize("version", ["3.10", "3.15", "does not run"])
+@pytest.mark.parametrize("version", ["3.13", "3.15", "does not run"])
 def test_unsupported_python_is_rejected_before_anything_is_created(copy: Path, version: str) -> None:
     put_python(copy, "wrong", version)
     done = make(copy, "PYTHON=wrong")
     assert done.returncode != 0
-    assert "Trizone needs Python 3.11 to 3.14 (tried: wrong)" in done.stderr
+    assert "Trizone needs Python 3.14 (tried: wrong)" in done.stderr
     assert not (copy / ".venv").exists()
     assert not (copy / "calls").exists()
 
@@ -70,27 +71,37 @@ def test_unsupported_python_is_rejected_before_anything_is_created(copy: Path, v
 @pytest.mark.parametrize(
     ("versions", "tried"),
     [
-        ({"python3": "3.11"}, ["python3"]),
-        ({"python3": "3.12", "python3.11": "3.11"}, ["python3", "python3.11"]),
-        ({"python3": "3.15", "python3.12": "3.12"}, ["python3.12"]),
-        ({"python3": "3.15", "python3.14": "does not run", "python3.13": "3.13"}, ["python3.13"]),
-        ({"system": "3.11", "python3": "3.12"}, ["system", "python3"]),
-        ({"system": "3.15", "python3": "3.14"}, ["python3"]),
+        ({"python3": "3.14"}, ["python3"]),
+        ({"python3": "3.14", "python3.14": "3.14"}, ["python3", "python3.14"]),
+        ({"python3": "3.15", "python3.14": "3.14"}, ["python3.14"]),
+        ({"system": "3.14", "python3": "3.14"}, ["system", "python3"]),
+        ({"system": "3.11", "python3": "3.14"}, ["python3"]),
     ],
     ids=[
-        "3.11",
+        "a broken executable is skipped",
         "a Python without the venv module is skipped",
         "the default is too new",
-        "a broken executable is skipped",
         "the system Python comes first",
-        "the system Python is too new",
+        "the system Python is too old",
     ],
 )
 def test_supported_pythons_are_tried_in_order_to_create_the_venv(
     copy: Path, versions: dict[str, str], tried: list[str]
 ) -> None:
-    for name in ("system", "python3", "python3.14", "python3.13", "python3.12", "python3.11"):
+    for name in ("system", "python3", "python3.14"):
         put_python(copy, name, versions.get(name, "does not run"))
     assert make(copy, "SYSTEM_PYTHON=system").returncode != 0, "the fake Pythons cannot create a venv"
     # Because each of them fails, every supported one is tried, in order.
     assert (copy / "calls").read_text().splitlines() == [f"{name} -m venv .venv" for name in tried]
+
+
+def test_venv_of_an_earlier_python_gets_the_new_interpreter(copy: Path) -> None:
+    put_python(copy, "old", "3.11")
+    (copy / ".venv" / "bin").mkdir(parents=True)
+    for name in ("python", "python3"):
+        (copy / ".venv" / "bin" / name).symlink_to(copy / "bin" / "old")
+    # Without pip, the venv is made at once.
+    (copy / "bin" / "new").write_text(f'#!/bin/sh\nexec {sys.executable} "$@" --without-pip\n')
+    (copy / "bin" / "new").chmod(0o755)
+    done = make(copy, "PYTHON=new", "INSTALL=$(BIN)/python -c 'import platform; print(platform.python_version())'")
+    assert done.stdout.splitlines()[-1] == platform.python_version(), done.stderr

@@ -6,7 +6,6 @@ import subprocess
 import sys
 import tomllib
 from importlib.metadata import version
-from itertools import product
 from pathlib import Path
 from typing import get_args
 
@@ -15,7 +14,7 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
 from dynamo.requests.model import MODELS, Service
-from scripts.check_wheels import LOCK, MINORS, PLATFORMS, applies, missing_wheels
+from scripts.check_wheels import LOCK, PLATFORMS, applies, missing_wheels
 from scripts.generate_models import model_text
 
 ROOT = Path(__file__).parents[2]
@@ -37,18 +36,18 @@ print(*sys.modules)
 
 
 def required(name: str, system: str, machine: str) -> list[Requirement]:
-    return [entry for entry in SERVER + SDK if entry.name == name and applies(entry, system, machine, minor=13)]
+    return [entry for entry in SERVER + SDK if entry.name == name and applies(entry, system, machine)]
 
 
 @pytest.mark.unit
 def test_lock_file_satisfies_every_requirement_on_every_platform() -> None:
-    for (system, machine), minor in product(PLATFORMS, MINORS):
-        pins = [pin for pin in PINS if applies(pin, system, machine, minor)]
+    for system, machine in PLATFORMS:
+        pins = [pin for pin in PINS if applies(pin, system, machine)]
         locked = {canonicalize_name(pin.name): str(pin.specifier).removeprefix("==") for pin in pins}
         assert len(locked) == len(pins)
         for requirement in SERVER + SDK:
             assert (
-                not applies(requirement, system, machine, minor)
+                not applies(requirement, system, machine)
                 or locked[canonicalize_name(requirement.name)] in requirement.specifier
             )
 

@@ -71,7 +71,6 @@ print(waited.wait(), polled.returncode, own.children(), own.num_fds() - before)
     assert mac.output_of("-c", script) == "0 1 [] 0\n"
 
 
-@pytest.mark.skipif(not hasattr(os, "waitid"), reason="needs os.waitid, which macOS has only from Python 3.13")
 def test_process_liveness_check_is_correct_after_a_clock_change_and_for_zombies(mac):
     script = """
 import os, psutil, subprocess

@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from built_wheels import PIP, build, install, pinned_packages
+from built_wheels import OLDEST, PIP, build, install
 from plugin_helpers import ORDERS
 
 pytestmark = [
@@ -88,9 +88,7 @@ def server(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def python(plugin, tmp_path_factory):
-    if not pinned_packages().exists():
-        pytest.skip("needs aioboto3: run `make test-programs`")
-    return install(plugin, tmp_path_factory.mktemp("project"), [pinned_packages()]) / "python"
+    return OLDEST.create(plugin, tmp_path_factory.mktemp("project"))
 
 
 @pytest.fixture

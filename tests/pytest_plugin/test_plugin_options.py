@@ -13,7 +13,6 @@ from pytest_trizone.explore.hooks import hooks_for
 from pytest_trizone.hooks import Hooks
 from pytest_trizone.options import Seed, add_options, read_options, seed_of
 from refusals import refusal
-from syntax_trees import parse_source
 
 from local.control.faults import FaultEffect, combined, delay_ms_of
 from router.http.write_hold import is_write
@@ -145,7 +144,7 @@ def test_plugin_avoids_await_in_nested_comprehensions_to_support_python_3_10():
     """Python 3.10 rejects this syntax, and the linter does not detect it."""
     comprehensions = ast.ListComp | ast.SetComp | ast.DictComp | ast.GeneratorExp
     for file in Path(pytest_trizone.__file__).parent.rglob("*.py"):
-        tree = parse_source(file.read_text())
+        tree = ast.parse(file.read_text())
         outer = [node for node in ast.walk(tree) if isinstance(node, comprehensions)]
         inner = [node for parent in outer for node in ast.walk(parent) if node is not parent and node in outer]
         assert not [node.lineno for nested in inner for node in ast.walk(nested) if isinstance(node, ast.Await)], file

@@ -10,7 +10,7 @@ import sysconfig
 from pathlib import Path
 
 import pytest
-from built_wheels import pinned_packages
+from built_wheels import LATEST, OLDEST, build
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600), pytest.mark.rotating("plugins/pytest")]
 
@@ -85,11 +85,9 @@ def run(project, command, stacks=""):
     return ended
 
 
-def add_pinned_packages(project):
-    if not pinned_packages().exists():
-        pytest.skip("needs FastAPI, Django and PynamoDB 5: run `make test-programs`")
-    # Only a directory with this name holds libraries instead of the project's own code.
-    (project / "site-packages").symlink_to(pinned_packages())
+@pytest.fixture(scope="module")
+def plugin(tmp_path_factory):
+    return build(Path(__file__).parents[2] / "plugins" / "pytest", tmp_path_factory.mktemp("wheel"))
 
 
 def marked_bugs(file):
@@ -98,29 +96,28 @@ def marked_bugs(file):
 
 
 @pytest.mark.parametrize(
-    ("stacks", "is_pinned"),
+    ("stacks", "environment"),
     [
         pytest.param(
             "shop_boto3+flask shop_boto3_fixed+flask shop_pynamodb+direct shop_pynamodb_fixed+direct shop_visits+wsgi",
-            False,
+            LATEST,
             id="boto3 with Flask, and PynamoDB 6",
         ),
         pytest.param(
             "shop_pynamodb+django shop_pynamodb_fixed+django shop_visits+django_async shop_boto3+uvicorn",
-            True,
+            OLDEST,
             id="PynamoDB 5 with Django, and a server in a thread",
         ),
         pytest.param(
-            "shop_aiobotocore+fastapi shop_aiobotocore_fixed+fastapi shop_visits+httpx",
-            True,
-            id="aiobotocore with FastAPI",
+            "shop_aiobotocore+fastapi shop_aiobotocore_fixed+fastapi shop_visits+httpx shop_boto3+django",
+            LATEST,
+            id="aiobotocore with FastAPI, and the latest Django",
         ),
     ],
 )
-def test_each_stack_has_the_same_findings_and_none_in_fixed_or_guarded_code(project, stacks, is_pinned):
-    if is_pinned:
-        add_pinned_packages(project)
-    ended = run(project, EXPLORE, stacks)
+def test_each_stack_has_the_same_findings_and_none_in_fixed_or_guarded_code(project, plugin, stacks, environment):
+    python = environment.create(plugin, project.parent / "venv")
+    ended = run(project, f"{python} -m {EXPLORE}", stacks)
     report = json.loads((project / "found.json").read_text())
     findings = [result for result in report["results"] if result["verdict"] == "finding"]
     entries = dict(stack.split("+") for stack in stacks.split())
@@ -138,11 +135,11 @@ def test_each_stack_has_the_same_findings_and_none_in_fixed_or_guarded_code(proj
     assert "(returned status 200)" in ended.stdout
 
 
-def test_report_names_the_http_requests_that_cannot_be_repeated(project):
-    add_pinned_packages(project)
+def test_report_names_the_http_requests_that_cannot_be_repeated(project, plugin):
+    python = LATEST.create(plugin, project.parent / "venv")
     (project / "app.py").write_text(UNREPEATABLE_APP)
     (project / "case_stacks.py").write_text(UNREPEATABLE_TESTS)
-    printed = run(project, EXPLORE).stdout
+    printed = run(project, f"{python} -m {EXPLORE}").stdout
     assert "calls of POST /limited, which behaves differently when it is repeated" in printed
     assert "calls of POST /mixed, which cannot be paused while boto3 blocks its event loop" in printed
 

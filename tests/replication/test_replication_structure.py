@@ -8,7 +8,6 @@ import weakref
 from pathlib import Path
 
 import pytest
-from syntax_trees import parse_source
 
 from replication.messages import Kind
 from simulation.scripted.lone import Lone
@@ -20,7 +19,7 @@ RAFT = [path for path in SOURCES if path.parent.name == "raft"]
 
 
 def nodes(path: Path) -> list[ast.AST]:
-    return list(ast.walk(parse_source(path.read_text(encoding="utf-8"), str(path))))
+    return list(ast.walk(ast.parse(path.read_text(encoding="utf-8"), str(path))))
 
 
 def test_raft_classes_do_not_set_attributes_of_other_objects() -> None:

@@ -935,7 +935,7 @@ def test_arbitrary_json_request_is_answered_or_forwarded_without_a_server_error(
     bench = Bench()
     try:
         encoded = orjson.dumps(body)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return
     call = bench.call(name, encoded)
     assert len(call.responses) + len(bench.submitted) == 1

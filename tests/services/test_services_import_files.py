@@ -8,6 +8,7 @@ import io
 import json
 import tracemalloc
 from collections.abc import Callable
+from compression import zstd
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -23,7 +24,6 @@ from dynamo.keys import KeyAttribute, KeySchema
 from dynamo.records import record_json
 from services.archive.folder_store import FolderStore
 from services.archive.stores import ObjectInfo
-from services.archive.zstd import zstd
 from services.imports.batches import Batch, Batcher, ImportFailed, Position, Stopped, list_input
 from services.imports.checks import CONDITION_MEMBERS, ItemRules, Put
 from services.imports.csv_items import CsvOptions

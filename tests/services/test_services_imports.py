@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 import json
 from collections.abc import Callable, Iterable, Iterator
+from compression import zstd
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
@@ -20,7 +21,6 @@ from table_builder import GlobalIndex, table_definition
 from vector_table import VECTOR_TABLE, nearest, vector_item, wait_nearest
 
 from services.archive.folder_store import FolderStore
-from services.archive.zstd import zstd
 from services.jobs.queues import RUNNING_MAX
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster

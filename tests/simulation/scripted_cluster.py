@@ -7,7 +7,7 @@ import math
 from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from itertools import count, permutations
-from typing import Any, TypeVar
+from typing import Any
 
 from table_builder import GlobalIndex, table_definition
 
@@ -20,7 +20,6 @@ from simulation.safety.transactions import leaders_of
 from simulation.scripted.quiet import QuietCluster, quiet_knobs
 from simulation.workloads.base import WorkloadContext
 
-Result = TypeVar("Result")
 Json = dict[str, Any]
 
 # The longest that any step may take, in virtual seconds.
@@ -79,11 +78,11 @@ class ScriptedCluster(Cluster):
     def _preferred_leaders(self) -> dict[int, str]:
         return {partition.id: partition.preferred_leader for partition in self.newest_catalog().partitions}
 
-    def spawn(self, work: Coroutine[Any, Any, Result]) -> asyncio.Task[Result]:
+    def spawn[Result](self, work: Coroutine[Any, Any, Result]) -> asyncio.Task[Result]:
         """Start a coroutine in the clients' process."""
         return self.clients.loop.create_task(work)
 
-    def complete(self, work: Coroutine[Any, Any, Result]) -> Result:
+    def complete[Result](self, work: Coroutine[Any, Any, Result]) -> Result:
         task = self.spawn(work)
         self.run_until(task.done)
         return task.result()

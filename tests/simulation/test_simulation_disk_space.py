@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 from scripted_cluster import Json, ScriptedCluster
@@ -22,7 +22,6 @@ from topology.base.job_kinds import BULK_PUT, IMPORT, RESTORE, TAKE_BACKUP
 
 pytestmark = pytest.mark.simulation
 
-T = TypeVar("T")
 TABLE, TARGET = "Notes", "Loaded"
 SHORTAGE = "the disk of node n3 has 5 MiB free and needs at least 33 MiB"
 # Several times as long as any of these jobs takes.
@@ -48,7 +47,7 @@ class Disks(ScriptedCluster):
     def table(self) -> Json:
         return self.request("DescribeTable", TableName=TABLE)["Table"]
 
-    def in_router(self, work: Callable[[Cluster], Coroutine[Any, Any, T]]) -> T:
+    def in_router[T](self, work: Callable[[Cluster], Coroutine[Any, Any, T]]) -> T:
         process = self.routers["r1"].process
         task = process.loop.create_task(work(process.core.cluster))
         self.run_until(task.done)

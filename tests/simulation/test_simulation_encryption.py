@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from compression import zstd
 from itertools import count
 from operator import attrgetter
 
@@ -14,7 +15,6 @@ from node.encryption.areas import END
 from node.encryption.rows import RowCipher
 from node.storage import keyspace
 from replication.ports import Family
-from services.archive.zstd import zstd
 from simulation.base.knobs import Encryption, draw_knobs, with_encryption
 from simulation.base.table import TABLE_KEY, key_item, to_item
 from simulation.base.world import Violation, World

@@ -8,7 +8,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from syntax_trees import parse_source
 
 from server.features import job_kinds
 from simulation.base.knobs import draw_knobs
@@ -40,7 +39,7 @@ NOT_JOBS = {
 
 def task_names(source: str) -> Iterator[str]:
     """The first arguments of TaskOwner.start, with {} for the variable parts."""
-    for call in ast.walk(parse_source(source)):
+    for call in ast.walk(ast.parse(source)):
         match call:
             case ast.Call(ast.Attribute(attr="start"), [ast.Constant(str(name)), _]):
                 yield name

@@ -7,7 +7,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from syntax_trees import parse_source
 
 from replication.raft.recovery import TERMS_SKIPPED
 from simulation.model import rules
@@ -139,7 +138,7 @@ def test_ci_runs_the_model_checker_when_any_module_imported_by_the_model_changes
     covered = {ROOT / path for path in COVERED}
     imported = set()
     for source in (ROOT / "simulation/model").glob("*.py"):
-        for node in ast.walk(parse_source(source.read_text())):
+        for node in ast.walk(ast.parse(source.read_text())):
             # The clock, the logger and the generated messages contain no rules.
             if isinstance(node, ast.ImportFrom) and node.module.partition(".")[0] not in ("runtime", "wire"):
                 base = ROOT / node.module.replace(".", "/")

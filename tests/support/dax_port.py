@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from functools import partial
 from io import BytesIO
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import cbor2
 import uvloop
@@ -39,7 +39,6 @@ from testbed.harness.waiting import wait_until
 from topology.settings.dax import DaxSettings, built_in_cache_nodes
 from wire.listening_sockets import ListeningSockets
 
-T = TypeVar("T")
 WAIT_S = 20.0
 LARGE_REPLY_BYTES = 16 * 1024 * 1024
 
@@ -103,10 +102,10 @@ class Port:
         self._sockets = ListeningSockets(partial(DaxConnection, self.server), None)
         self.number = self._submit(self._sockets.open("127.0.0.1", 0))(WAIT_S)
 
-    def _submit(self, work: Coroutine[Any, Any, T]) -> Callable[[float], T]:
+    def _submit[T](self, work: Coroutine[Any, Any, T]) -> Callable[[float], T]:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result
 
-    def on_loop(self, action: Callable[[], T]) -> T:
+    def on_loop[T](self, action: Callable[[], T]) -> T:
         """Run `action` between two callbacks of the server."""
 
         async def run() -> T:

@@ -35,7 +35,7 @@ def installed_packages(source: Path) -> Path:
 def install_packages(source: Path) -> None:
     """Install the packages of the lock file in `source` unless they are cached. Raises NoPackages and RuntimeError."""
     if shutil.which("node") is None or shutil.which("npm") is None:
-        raise NoPackages("Node.js 20 or later and npm are needed, and must be on the PATH")
+        raise NoPackages("Node.js 26 and npm are needed, and must be on the PATH")
     directory = _cache_directory(source)
     if not directory.exists():
         directory.parent.mkdir(parents=True, exist_ok=True)

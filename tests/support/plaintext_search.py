@@ -7,12 +7,11 @@ import zlib
 from base64 import b64encode, urlsafe_b64encode
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
+from compression import zstd
 from contextlib import suppress
 from pathlib import Path
 
 from table_file_blocks import is_complete, keys_and_values
-
-from services.archive.zstd import zstd
 
 _ZSTD, _GZIP = b"\x28\xb5\x2f\xfd", b"\x1f\x8b\x08"
 # A run of the characters that hexadecimal and base64 text consist of.

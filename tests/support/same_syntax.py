@@ -10,12 +10,10 @@ import ast
 import subprocess
 import sys
 
-from syntax_trees import parse_source
-
 
 def without_docstrings(source: str) -> str:
     """Return a dump of the syntax tree without the statements that are only a string."""
-    tree = parse_source(source, "<commit>")
+    tree = ast.parse(source, "<commit>")
     for node in ast.walk(tree):
         if isinstance(getattr(node, "body", None), list):
             node.body = [statement for statement in node.body if not _is_docstring(statement)]

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 from copy import deepcopy
 from itertools import count
-from typing import Any, TypeVar
+from typing import Any
 
 from dynamo.errors import DynamoError, service_unavailable
 from node.evaluation.acceptor import Acceptor
@@ -28,7 +28,6 @@ from topology.base.journals import BASE_SLOT
 from wire import data_pb2
 from wire import journal_pb2 as pb
 
-T = TypeVar("T")
 OPERATION_TIMEOUT_S = 1.5
 
 
@@ -61,7 +60,7 @@ class World:
     def _later(self, delay_s: float, action: Callable[[], None]) -> None:
         heapq.heappush(self._events, (self.clock.now_s + max(delay_s, 1e-6), next(self._numbers), action))
 
-    def run(self, scenario: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, scenario: Coroutine[Any, Any, T]) -> T:
         task = self.loop.create_task(scenario)
         while not task.done() and not self._errors:
             self.clock.now_s, _, action = heapq.heappop(self._events)
@@ -109,7 +108,7 @@ class World:
         await asyncio.sleep(self.rng.uniform(0, 3) if self.has_fault() else usual_s * self.rng.uniform(0.5, 1))
         return {source, target} not in self.cut and not self.has_fault()
 
-    async def call(self, source: int, target: int, serve: Callable[[], Awaitable[T]], timeout_s: float = 0.5) -> T:
+    async def call[T](self, source: int, target: int, serve: Callable[[], Awaitable[T]], timeout_s: float = 0.5) -> T:
         """A delayed request is still delivered after its sender has timed out."""
         responses: asyncio.Queue[T] = asyncio.Queue()
 
@@ -176,7 +175,7 @@ class _Site:
     def start(self, work: Coroutine[Any, Any, None]) -> None:
         self._world.start(work)
 
-    async def _at(self, member: int, act: Callable[[], T], size_bytes: int = 0) -> T:
+    async def _at[T](self, member: int, act: Callable[[], T], size_bytes: int = 0) -> T:
         async def serve() -> T:
             return act()
 

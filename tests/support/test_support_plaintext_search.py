@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gzip
 from base64 import b64encode
+from compression import zstd
 from pathlib import Path
 
 import pytest
@@ -11,7 +12,6 @@ from plaintext_search import search
 
 from node.storage.rocks import RocksStore
 from replication.ports import Family
-from services.archive.zstd import zstd
 
 pytestmark = pytest.mark.integration
 

@@ -14,7 +14,6 @@ from importlib.util import resolve_name
 from pathlib import Path
 
 import pytest
-from syntax_trees import parse_source
 
 pytestmark = pytest.mark.unit
 
@@ -113,7 +112,7 @@ def sources() -> tuple[str, ...]:
 def module_of(name: str) -> Module:
     """A source file, parsed once for all rules."""
     text = (ROOT / name).read_text(encoding="utf-8")
-    return Module(name, text, parse_source(text, name))
+    return Module(name, text, ast.parse(text, name))
 
 
 def modules(*directories: str) -> Iterator[Module]:
@@ -233,7 +232,7 @@ def test_os_specific_code_is_confined_to_the_system_package() -> None:
     "text", ["from sys import platform as p; p", "import ctypes; ctypes.CDLL(None)", "f'/proc/{1}'", "Path('/proc')"]
 )
 def test_portability_check_detects_os_specific_code(text: str) -> None:
-    assert system_specifics(Module("any.py", text, parse_source(text, "any.py")))
+    assert system_specifics(Module("any.py", text, ast.parse(text, "any.py")))
 
 
 def runtime_imports(node: ast.AST) -> Iterator[ast.Import | ast.ImportFrom]:
@@ -285,7 +284,7 @@ def test_there_are_no_import_cycles() -> None:
 )
 def test_import_cycle_is_detected_unless_it_is_only_for_type_checking(text: str, is_cycle: bool) -> None:
     texts = {"p/a.py": "import p.b", "p/b.py": text}
-    files = [Module(path, source, parse_source(source, path)) for path, source in texts.items()]
+    files = [Module(path, source, ast.parse(source, path)) for path, source in texts.items()]
     assert bool(import_cycle(files)) is is_cycle
 
 

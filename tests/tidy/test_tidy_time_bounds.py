@@ -12,7 +12,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from syntax_trees import parse_source
 
 pytestmark = pytest.mark.unit
 
@@ -35,7 +34,7 @@ def smaller_sides(condition: ast.expr) -> Iterator[ast.expr]:
 def upper_bounds(source: str) -> set[int]:
     """The line numbers of the assertions that bound elapsed time from above."""
     lines = set()
-    for function in parse_source(source).body:
+    for function in ast.parse(source).body:
         nodes = list(ast.walk(function))
         assignments = [node for node in nodes if isinstance(node, ast.Assign)]
         durations = {ast.unparse(node.targets[0]) for node in assignments if ELAPSED.search(ast.unparse(node.value))}

@@ -28,7 +28,7 @@ def remembered_directory(home: Path) -> str:
     """The certificates directory of the joined node whose data directory is `home`; empty without TLS."""
     try:
         return (home / REMEMBERED_FILE).read_text(encoding="utf-8").removesuffix("\n")
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return ""
 
 

@@ -375,7 +375,7 @@ def _with_built_in_processes(given: dict[str, Any]) -> dict[str, Any]:
         )
     try:
         azs = [NodeSettings.model_validate(node).az for node in nodes] or ["az-a"]
-    except (ValidationError, TypeError):
+    except ValidationError, TypeError:
         azs = ["az-a"]  # the mistake in `nodes` is reported by the caller
     if routers is None:
         router = RouterSettings(id="r1", http_port=8000, grpc_port=8100, metrics_port=7211)

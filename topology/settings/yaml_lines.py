@@ -159,13 +159,13 @@ class _Loader(yaml.SafeLoader):
     def fetch_more_tokens(self) -> None:
         try:
             super().fetch_more_tokens()
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             # PyYAML converts the digits of "\UFFFFFFFF" and of a %YAML directive without checking them.
             raise yaml.MarkedYAMLError(
                 problem="an escape or number is out of range", problem_mark=self.get_mark()
             ) from None
 
-    def compose_node(self, parent: yaml.Node | None, index: int) -> yaml.Node | None:
+    def compose_node(self, parent: yaml.Node | None, index: yaml.Node | int | None) -> yaml.Node:
         # YAML allows an anchor to be defined again, but PyYAML does not.
         if not self.check_event(yaml.AliasEvent):
             self.anchors.pop(self.peek_event().anchor, None)  # type: ignore[no-untyped-call]

@@ -7,13 +7,11 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from typing import TypeVar
 
 from runtime.latency import SLOW_ANYWHERE_S, slow_above_s
 from topology.status.problems import Problem
 from wire.data_pb2 import LatencySpan, NodeStatus
 
-Part = TypeVar("Part")
 Link = frozenset[str]
 
 
@@ -35,7 +33,7 @@ def slow_problems(nodes: Sequence[NodeStatus]) -> Iterator[Problem]:
         yield Problem("slow link", subject, f"a round trip takes {_ms(slow[link])}")
 
 
-def slow_spans(spans: Mapping[Part, LatencySpan]) -> dict[Part, float]:
+def slow_spans[Part](spans: Mapping[Part, LatencySpan]) -> dict[Part, float]:
     """Return the shortest recent sample of each part that is slow, in itself or in comparison with the fastest."""
     fastest_s = min((span.high_s for span in spans.values()), default=math.inf)
     limit_s = min(slow_above_s(fastest_s), SLOW_ANYWHERE_S)

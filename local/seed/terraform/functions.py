@@ -83,7 +83,7 @@ def _format(pattern: str, *values: Any) -> str:
         raise NotImplementedError(f"the verb {unsupported[0]} is not supported")
     if len(verbs) != len(values):
         raise ValueError(f"expected {len(verbs)} values, got {len(values)}")
-    results = map(_formatted, verbs, values)
+    results = map(_formatted, verbs, values, strict=True)
     return _VERB.sub(lambda verb: "%" if verb[0] == "%%" else next(results), pattern)
 
 

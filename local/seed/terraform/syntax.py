@@ -6,7 +6,7 @@ import re
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import count
-from typing import Final, TypeVar
+from typing import Final
 
 import tree_sitter
 import tree_sitter_hcl
@@ -17,7 +17,6 @@ from local.seed.nodes import recast, refusal
 _LANGUAGE: Final = tree_sitter.Language(tree_sitter_hcl.language())
 _BLOCK_DEPTH_MAX: Final = 30
 _BEFORE_EXPONENT: Final = re.compile(rb"(?<![\w.])[0-9]++(?=[eE][-+]?[0-9])")
-_Error = TypeVar("_Error", bound=CommandError)
 
 
 class Unknown(CommandError):
@@ -59,7 +58,7 @@ class Part:
         """Return the children whose kind is among `kinds`."""
         return [part for part in self.parts if part.kind in kinds]
 
-    def error(self, kind: type[_Error], reason: str, hint: str = "") -> _Error:
+    def error[Error: CommandError](self, kind: type[Error], reason: str, hint: str = "") -> Error:
         """Return an error of the class `kind` with this node's file and line."""
         return recast(refusal(f"{self.file}:{self.line}", reason, hint), kind)
 

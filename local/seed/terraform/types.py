@@ -97,7 +97,7 @@ def convert(value: Any, kind: Any) -> Any:
     if isinstance(kind, list):
         if isinstance(value, List) or len(values.sequence(value)) != len(kind):
             raise ValueError(f"expected a tuple of {len(kind)} elements")
-        return list(map(convert, value, kind))
+        return list(map(convert, value, kind, strict=True))
     if isinstance(kind, dict):
         given, defaults = values.mapping(value), kind.defaults if isinstance(kind, Attributes) else {}
         given |= {key: default for key, default in defaults.items() if is_null(given.get(key))}

@@ -28,7 +28,7 @@ EXIT_TIMEOUT_S: Final = 20.0
 LOG_LINES_SHOWN: Final = 20
 NO_SERVER: Final = """no Trizone server was found. Do one of these:
   - Install it in an environment of its own, so that `trizone` is on the PATH (Linux, macOS or WSL 2). In a clone of
-    its repository, run `uv tool install .` or `pipx install --python python3.14 .` (any of 3.11 to 3.14).
+    its repository, run `uv tool install --python 3.14 .` or `pipx install --python python3.14 .`.
   - Run its container with `-p 8000:8000 -p 8999:8999`, and set TRIZONE_CONNECT=http://localhost:8999."""
 
 

@@ -60,7 +60,7 @@ class Barrier:
             async with asyncio.timeout(max(deadline_s for deadline_s, _ in self._waiting) - began_s):
                 await self._learner.catch_up(await self.find_end())
             ended, self._waiting = self._waiting[:count], self._waiting[count:]
-        except (DynamoError, TimeoutError):
+        except DynamoError, TimeoutError:
             await asyncio.sleep(RETRY_S)
             failure, now_s = Failure.NOT_DONE, self._site.now_s()
             ended = [one for one in self._waiting if one[0] <= now_s]

@@ -1,0 +1,5 @@
+# A stub, but not a .pyi file: mypyc compiles subclasses only of classes that it knows to be written in Python.
+# mypy: disable-error-code="empty-body"
+
+
+class Journal: ...
