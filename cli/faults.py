@@ -159,6 +159,8 @@ def _add_command(kind: Fault) -> None:
         parameters.append(_keyword("one_way", annotation=_OneWayOption, default=False))
     parameters.append(_keyword("data", annotation=DataOption, default=DEFAULT_FOLDER))
     command.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
+    # typer prefers these to the annotations in the signature.
+    command.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
     text = f"{kind.description}\n\nExample: trizone fault {kind.name} {kind.example}"
     fault.command(kind.name, cls=_FaultCommand, help=text)(command)
 

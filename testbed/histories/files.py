@@ -101,6 +101,7 @@ class HistoryWriter:
     def _flush(self) -> None:
         lines, self._lines = self._lines, []
         self._file.write(b"\n".join(lines) + b"\n")
+        self._file.flush()
 
     def __enter__(self) -> HistoryWriter:
         return self

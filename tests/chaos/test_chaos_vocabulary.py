@@ -142,7 +142,8 @@ def test_request_faults_have_the_same_defaults_in_the_chaos_tool_and_the_router(
 
 def test_typescript_types_declare_every_fault_with_its_parameters() -> None:
     types = (Path(__file__).parents[2] / "plugins/npm/index.d.ts").read_text(encoding="utf-8")
-    declared = dict(re.findall(r'^  "([a-z-]+)": (.*);$', types, re.MULTILINE))
+    interface = types.partition("export interface FaultParameters {")[2].partition("\n}")[0]
+    declared = dict(re.findall(r'^  "?([a-z-]+)"?: (.*);$', interface, re.MULTILINE))
     assert list(declared) == [row.name for row in FAULTS]
     for row in FAULTS:
         for key in row.parameters:

@@ -41,8 +41,7 @@ def write_and_fail(path: Path, calls: list[Call]) -> None:
     with HistoryWriter(path, HEADER) as writer:
         for call in calls:
             writer.add(call)
-        # Not all calls are on disk yet, because the file object buffers a few kilobytes.
-        assert len(path.read_bytes().splitlines()) > files.BUFFERED_CALLS_MAX // 2
+        assert len(path.read_bytes().splitlines()) >= files.BUFFERED_CALLS_MAX
         raise RuntimeError("the run failed")
 
 

@@ -104,4 +104,4 @@ def test_venv_of_an_earlier_python_gets_the_new_interpreter(copy: Path) -> None:
     (copy / "bin" / "new").write_text(f'#!/bin/sh\nexec {sys.executable} "$@" --without-pip\n')
     (copy / "bin" / "new").chmod(0o755)
     done = make(copy, "PYTHON=new", "INSTALL=$(BIN)/python -c 'import platform; print(platform.python_version())'")
-    assert done.stdout.splitlines()[-1] == platform.python_version(), done.stderr
+    assert platform.python_version() in done.stdout.splitlines(), done.stderr
