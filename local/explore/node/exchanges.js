@@ -37,7 +37,9 @@ class Exchange {
 
   // It is called before each attempt.
   async beforeRequest({ headers, body }, region) {
-    const [test, channel, text] = [this.#test, this.#call?.channel, Buffer.from(body).toString()];
+    const [test, channel] = [this.#test, this.#call?.channel];
+    // `Buffer.from` would call `valueOf` on the bytes of the SDK v3, which is deprecated.
+    const text = typeof body === "string" ? body : new TextDecoder().decode(body);
     this.#id = headers["amz-sdk-invocation-id"];
     if (channel) return channel.ask({ type: "request", origin: this, region, body: text });
     this.#body = body.length <= BODY_BYTES_MAX ? text : "";

@@ -2,9 +2,16 @@
 
 const http = require("node:http");
 const { Duplex } = require("node:stream");
+const zlib = require("node:zlib");
 
 // Only this much of a response's body is kept.
 const BODY_BYTES_MAX = 1 << 20;
+const DECODERS = {
+  br: zlib.brotliDecompressSync,
+  deflate: zlib.unzipSync,
+  gzip: zlib.unzipSync,
+  zstd: zlib.zstdDecompressSync,
+};
 // The copies of calls, by the connection that carries their request
 const copies = new WeakMap();
 
@@ -42,6 +49,18 @@ function sendCopy(call, server, request, body) {
   );
 }
 
+// Returns a response's body as the client reads it. Compression would hide the ids and page tokens in it.
+function textOf(response, bytes) {
+  // `getHeader` misses the headers that were only passed to `writeHead`.
+  const encoding = response.getHeader("content-encoding") ?? /^content-encoding: (\w+)/im.exec(response._header)?.[1];
+  try {
+    return String(DECODERS[encoding]?.(bytes, { maxOutputLength: BODY_BYTES_MAX }) ?? bytes);
+  } catch {
+    // The body is too long, or is not what its header says.
+    return String(bytes);
+  }
+}
+
 // Runs `handle` as a call that ends with its response.
 function serve(call, request, response, handle) {
   call.isRepeatable = true;
@@ -52,13 +71,19 @@ function serve(call, request, response, handle) {
   const emit = request.emit;
   // The events of the body would come in the context of the connection.
   request.emit = (...args) => call.run(() => emit.apply(request, args));
-  let body = "";
+  const chunks = [];
+  let size = 0;
   for (const method of ["write", "end"]) {
     const original = response[method];
     response[method] = (...args) => {
-      const { statusCode } = response;
-      if (typeof args[0] !== "function" && body.length < BODY_BYTES_MAX) body += Buffer.from(args[0] ?? "");
-      if (method === "end") call.end({ value: { statusCode, headers: response.getHeaders(), body } }, statusCode < 400);
+      if (typeof args[0] !== "function" && size < BODY_BYTES_MAX) {
+        chunks.push(Buffer.from(args[0] ?? ""));
+        size += chunks.at(-1).length;
+      }
+      if (method === "end") {
+        const [{ statusCode }, body] = [response, textOf(response, Buffer.concat(chunks))];
+        call.end({ value: { statusCode, headers: response.getHeaders(), body } }, statusCode < 400);
+      }
       return original.apply(response, args);
     };
   }

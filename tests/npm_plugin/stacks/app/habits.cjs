@@ -1,6 +1,7 @@
 // Functions whose verdict depends on what they do with a response or an error, or on how they are called.
 const http = require("node:http");
 const { serialize } = require("node:v8");
+const { gzipSync } = require("node:zlib");
 const { DynamoDB } = require("@aws-sdk/client-dynamodb");
 const store = require("./stores/v3.cjs");
 
@@ -69,6 +70,13 @@ module.exports = {
     await store.add("frozen", 5);
     return serialize(await db.scan({ TableName: "Shop", Limit: 10, ConsistentRead: true })).length;
   },
+
+  pageServer: () =>
+    http.createServer(async (_request, response) => {
+      const page = await db.scan({ TableName: "Shop", ConsistentRead: true });
+      response.writeHead(200, { "Content-Encoding": "gzip", "Content-Type": "application/json" });
+      response.end(gzipSync(JSON.stringify(page)));
+    }),
 
   // Like Express 4, it does not respond if its handler fails. The guard lets only one request with a key through.
   serverOf: (isGuarded) =>

@@ -22,6 +22,11 @@ describe("old data", () => {
     expect((await app.pageWithCursor()).items).toHaveLength(2);
   });
 
+  test("a page token is in a compressed body", async () => {
+    await app.add("b", 1);
+    expect((await supertest(app.pageServer()).get("/page")).body.Items).toHaveLength(2);
+  });
+
   test("a put undoes the change that an earlier call has made", async () => {
     await app.close("a");
     await app.rename("a", "Ada");
