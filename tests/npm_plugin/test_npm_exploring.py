@@ -109,9 +109,12 @@ def test_explore_finds_bugs_in_jest_and_vitest_suites_and_lists_the_tests_it_ski
     assert (ended.returncode, "exploring the tests that have passed" in ended.stderr) == (1, True)
     snapshots = (project.path / "explored/__snapshots__/shop.test.ts.snap").read_text()
     assert re.findall(r"exports.* = (.*);", snapshots) == ["`2`"]
+    inline = (project.path / "explored/inline.test.ts").read_text()
+    assert re.findall(r"InlineSnapshot\((.*)\);", inline) == ["`1`", "`2`"]
     race = found["race PutItem ::deposit"]
     replayed = run(project, shlex.split(race["replay"]), **variables)
     assert (replayed.returncode, [row for row in race["requests"] if row not in replayed.stderr]) == (1, [])
+    assert "WARN" not in replayed.stdout + replayed.stderr
 
 
 @pytest.mark.parametrize("project", ["stacks"], indirect=True)
@@ -156,6 +159,7 @@ def test_verdicts_follow_what_the_code_does_with_responses_errors_and_mocks(proj
     assert {key for key in found if key[0] != "not-handled"} == {
         ("advice", "not-awaited", "old data > a write is not awaited"),
         ("test-assumption", "failed", "old data > a page token is passed on"),
+        ("test-assumption", "failed", "old data > a page token is in a compressed body"),
         ("finding", "overwritten", "old data > a put undoes the change that an earlier call has made"),
         ("finding", "swallowed", "old data > an error is swallowed"),
         ("advice", "swallowed", "old data > an error is handed to a mock"),
@@ -196,6 +200,12 @@ def test_explore_names_a_runner_whose_private_members_have_changed(project):
     assert (ended.returncode, "jest has changed a private member" in cause, "as tested" in remedy) == (1, True, True)
 
 
+def test_explore_names_the_vitest_option_that_hides_calls(project):
+    command = [*COMMANDS["vitest"], "--experimental.viteModuleRunner=false", "first", "-t", "only the seed"]
+    ended = run(project, ["trizone", "explore", "--fault=repeat", "--", *command])
+    assert "remove the option experimental.viteModuleRunner" in ended.stdout
+
+
 def test_marks_in_test_code_change_neither_its_result_nor_its_lines(project):
     (project.path / "odd.cjs").write_text(
         """const seen = []
@@ -210,6 +220,7 @@ def test_marks_in_test_code_change_neither_its_result_nor_its_lines(project):
         note(box["add"](5) + box.none?.a.b() + box.add?.(6) + box.missing?.())
         note(new Derived().who() + (() => () => "curried")()() + String.raw`a${1}`.trim() + eval("box.n"))
         note([1, 2].map((n) => n * 2).join`-`.length + 5..toFixed(1))
+        const vitest = { doMock() {} }; vitest.doMock()
         try { box.missing() } catch (error) { note(error.name + error.stack.match(/odd.cjs:(\\d+)/)[1]) }
         JSON.stringify(seen)"""
     )
@@ -224,7 +235,7 @@ def test_marks_in_test_code_change_neither_its_result_nor_its_lines(project):
         console.log([...names].join());"""
     ).splitlines()
     assert (marked, len(json.loads(plain))) == (plain, 15)
-    # The others are built in, or are test code because they have marks themselves.
+    # The others are built in, are the runner's, or are test code because they have marks themselves.
     assert calls == "add,who"
 
 

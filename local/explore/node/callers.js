@@ -145,4 +145,4 @@ function onLoad({ filename, exports }) {
 for (const module of Object.values(require.cache)) if (module) onLoad(module);
 after(Module.prototype, "load", (_result, _args, module) => onLoad(module));
 
-module.exports = { hooks, isInSdk: () => stacks.getStore() !== undefined, reportRunner };
+module.exports = { hooks, isInSdk: () => stacks.getStore() !== undefined, reportRunner, reportSetUp };

@@ -5,7 +5,7 @@
 const { AsyncLocalStorage } = require("node:async_hooks");
 const { setTimeout: delay } = require("node:timers/promises");
 const { inspect, stripVTControlCharacters } = require("node:util");
-const { hooks, isInSdk, reportRunner } = require("./callers.js");
+const { hooks, isInSdk, reportRunner, reportSetUp } = require("./callers.js");
 const { Call, hookFor } = require("./calls.js");
 const { Channel, NEVER } = require("./channel.js");
 const { Exchange } = require("./exchanges.js");
@@ -28,6 +28,7 @@ let test;
 // The runner's test files, whatever their names, and the test code that has been compiled
 const [testFiles, instrumented] = [new Set(), new Set()];
 const isTest = (file) => TEST_PATH.test(file) || testFiles.has(file);
+const vitestWorker = () => Reflect.get(globalThis, "__vitest_worker__");
 // The requests of a stream function are not the test's.
 const delivery = new AsyncLocalStorage();
 
@@ -38,9 +39,13 @@ keepTraces(() => Call.current && !isInSdk() && Call.current.traces++ < TRACES_MA
 interceptCompilers((code, filename) => {
   const file = ownPath(filename);
   if (file) noteHelpers(file, code);
-  const isTestCode = isTest(file) || filename === Reflect.get(globalThis, "__vitest_worker__")?.filepath;
+  const isTestCode = isTest(file) || filename === vitestWorker()?.filepath;
   if (!settings.watches || !file || !isTestCode) return code;
   instrumented.add(file);
+  // Marks move columns, so vitest would write an inline snapshot to the wrong place in the user's file. Its test fails
+  // instead, and the run without watching writes it.
+  const snapshotOptions = vitestWorker()?.config?.snapshotOptions;
+  if (snapshotOptions && code.includes("InlineSnapshot")) snapshotOptions.updateSnapshot = "none";
   try {
     return instrument(code);
   } catch {
@@ -94,6 +99,17 @@ function describe(error) {
   return { name: String(name), text, line, isAssertion: name === "AssertionError" || Boolean(matcherResult) };
 }
 
+function reportUnmarked(file) {
+  if (vitestWorker()?.config?.experimental?.viteModuleRunner === false) {
+    reportSetUp(
+      "vitest let Node load the tests, which hides their calls",
+      "remove the option experimental.viteModuleRunner",
+    );
+  } else {
+    reportRunner("the test runner", `${file} was not compiled with node:vm`);
+  }
+}
+
 class FileExplorer {
   #channel;
   #names = new Map();
@@ -114,9 +130,7 @@ class FileExplorer {
   async select(tests, others) {
     const counts = new Map();
     hooks.onOperation = (operation, stack) => test && !delivery.getStore() && new Exchange(test, operation, stack);
-    if (settings.watches && !instrumented.has(this.#file)) {
-      reportRunner("the test runner", `${this.#file} was not compiled with node:vm`);
-    }
+    if (settings.watches && !instrumented.has(this.#file)) reportUnmarked(this.#file);
     for (const [key, titles] of tests) {
       const name = `${this.#file}::${titles.join(" > ")}`;
       const count = counts.set(name, (counts.get(name) ?? 0) + 1).get(name);

@@ -13,7 +13,8 @@ const DEFINITION = `
   return hook ? hook(value, name) : value;
 }`;
 // Calls of these depend on their caller's scope or frame.
-const UNMARKED = /^(expect|assert|jest|vi|eval|require|import|__vite_ssr_(dynamic_import|import|import_meta)__)$/;
+const UNMARKED =
+  /^(expect|assert|jest|vi|vitest|eval|require|import|__vite_ssr_(dynamic_import|import|import_meta)__)$/;
 // The wrappers of jest and vitest and bare modules all pass with these.
 const SYNTAX = {
   ecmaVersion: "latest",
@@ -36,7 +37,7 @@ function markOf(call) {
   const names = links.map((link) => link.property?.name ?? link.name).filter(Boolean);
   if (links.some((link) => link.optional)) return;
   // The hook only takes note of a new mock.
-  if (/^(fn|spyOn),(jest|vi)\b/.test(names.join()) && callee.property) return [call, ",false"];
+  if (/^(fn|spyOn),(jest|vi|vitest)\b/.test(names.join()) && callee.property) return [call, ",false"];
   if (names.some((name) => UNMARKED.test(name))) return;
   if (callee.type === "MemberExpression") {
     return callee.object.type === "Super" || callee.property.type === "PrivateIdentifier"
