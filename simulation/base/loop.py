@@ -23,30 +23,19 @@ _SHUTDOWN_ROUNDS_MAX = 100
 _CALLBACKS_MAX = 100_000
 
 
-class _Current:
-    """Remembers which loop is registered as asyncio's running loop, to avoid the system call of registering it
-    again.
+def _switch_to(loop: Any, task: Any = None) -> tuple[Any, Any]:
+    """Set asyncio's running loop and current task, and return the previous pair.
+
+    A task of one process can run the loop of another, but asyncio allows only one current task per thread.
     """
-
-    # True while the World handles events. The last loop then stays registered until another loop runs.
-    is_cached = False
-    loop: VirtualLoop | None = None
-    outer: Any = None
-
-
-@contextmanager
-def caching_running_loop() -> Iterator[None]:
-    """Within the block, set asyncio's running loop only when a different loop runs than before."""
-    if _Current.is_cached:
-        yield
-        return
-    _Current.is_cached, _Current.loop, _Current.outer = True, None, events._get_running_loop()
-    try:
-        yield
-    finally:
-        _Current.is_cached = False
-        events._set_running_loop(_Current.outer)
-        _Current.loop = _Current.outer = None
+    outer_loop: Any = events._get_running_loop()
+    outer_task = outer_loop and asyncio.current_task(outer_loop)
+    if outer_task:
+        asyncio._leave_task(outer_loop, outer_task)
+    events._set_running_loop(loop)
+    if task:
+        asyncio._enter_task(loop, task)
+    return outer_loop, outer_task
 
 
 class ProcessDied(Exception):
@@ -105,35 +94,22 @@ class VirtualLoop:
     @contextmanager
     def as_running(self) -> Iterator[None]:
         """Register this loop as asyncio's running loop, for code that runs outside its callbacks."""
-        outer = events._get_running_loop()
-        events._set_running_loop(self._self)
+        outer = _switch_to(self)
         try:
             yield
         finally:
-            events._set_running_loop(outer)
+            _switch_to(*outer)
 
     def _run_ready(self) -> None:
         """Run the ready callbacks.
 
         Only here is this loop made asyncio's running loop, because most simulation actions wake no coroutine.
         """
-        is_cached = _Current.is_cached
-        outer_loop, outer = _Current.loop, None
-        if not is_cached:
-            outer = events._get_running_loop()
-        if not is_cached or outer_loop is not self:
-            events._set_running_loop(self._self)
-            _Current.loop = self
+        outer = _switch_to(self)
         try:
             self._drain()
         finally:
-            if not is_cached:
-                events._set_running_loop(outer)
-                _Current.loop = None
-            elif outer_loop is not None and outer_loop is not self and outer_loop._is_running:
-                # This loop ran inside an action of another process, so restore that process's loop.
-                events._set_running_loop(outer_loop._self)
-                _Current.loop = outer_loop
+            _switch_to(*outer)
 
     def _drain(self) -> None:
         ready = self._ready

@@ -12,7 +12,6 @@ import random
 from array import array
 from collections.abc import Callable
 
-from simulation.base.loop import caching_running_loop
 from simulation.base.trace import Trace
 
 Action = Callable[[], None]
@@ -57,10 +56,6 @@ class World:
 
     def run_until(self, end: float, is_over: Callable[[], bool] | None = None) -> None:
         """Handle events up to time `end`, or until `is_over` returns True after an event. Raises Violation."""
-        with caching_running_loop():
-            self._run_until(end, is_over)
-
-    def _run_until(self, end: float, is_over: Callable[[], bool] | None) -> None:
         queue, times, pop = self._queue, self._times, heapq.heappop
         while queue and queue[0][0] <= end:
             self.now, _, action = pop(queue)
