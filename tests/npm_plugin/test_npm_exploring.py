@@ -158,6 +158,7 @@ def test_verdicts_follow_what_the_code_does_with_responses_errors_and_mocks(proj
     found = {(one["verdict"], one["problem"], one["test"].rpartition("::")[2]): one for one in results}
     assert {key for key in found if key[0] != "not-handled"} == {
         ("advice", "not-awaited", "old data > a write is not awaited"),
+        ("advice", "not-awaited", "old data > a write ends in time, but is not awaited"),
         ("test-assumption", "failed", "old data > a page token is passed on"),
         ("test-assumption", "failed", "old data > a page token is in a compressed body"),
         ("finding", "overwritten", "old data > a put undoes the change that an earlier call has made"),

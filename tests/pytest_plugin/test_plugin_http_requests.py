@@ -1,13 +1,16 @@
 """How exploration records an HTTP request and sends it again. The applications need no cluster."""
 
 import asyncio
+import gzip
 import json
+import zlib
+from compression import zstd
 
 import flask
 import pytest
 from pytest_trizone.callers import Callers, Use
 from pytest_trizone.explore.http_requests import HttpRecorder
-from pytest_trizone.explore.resending import keep_asgi
+from pytest_trizone.explore.resending import Response, keep_asgi
 from pytest_trizone.explore.results import examine_http_response
 from werkzeug.test import Client
 
@@ -98,3 +101,9 @@ def test_rest_is_dropped_if_the_http_response_does_not_mention_it(operation, sta
     response = {"Count": 0, "LastEvaluatedKey": rest, "UnprocessedItems": rest}
     examine_http_response(response, operation, uses, {"statusCode": status, "body": body, "headers": headers})
     assert (Use.DROPPED_REST in uses) is is_dropped
+
+
+@pytest.mark.parametrize(("encoding", "module"), [("gzip", gzip), ("deflate", zlib), ("zstd", zstd)])
+def test_compressed_response_is_read_as_a_client_reads_it(encoding, module):
+    response = Response(200, [("Content-Encoding", encoding)], [module.compress(b'{"next": "a"}')])
+    assert response.as_result()["body"] == {"next": "a"}

@@ -7,11 +7,12 @@ const { AsyncLocalStorage } = require("node:async_hooks");
 const { randomUUID } = require("node:crypto");
 const { writeSync } = require("node:fs");
 const Module = require("node:module");
+const { types } = require("node:util");
 const { currentStack } = require("./stacks.js");
 
 // Holds the stack of the application while the SDK v3 is running.
 const stacks = new AsyncLocalStorage();
-// The explorer of a test file sets `onOperation`, which may return an Exchange of exchanges.js.
+// The explorer of a test file sets `onOperation`, which may return an Exchange of exchanges.js, and `isWatching`.
 const hooks = {};
 const reported = new Set();
 
@@ -48,7 +49,7 @@ function addMiddleware(client, isInJest) {
       const store = stacks.getStore() ?? { stack: { lines: [] } };
       const exchange = begin(commandName.replace(/Command$/, ""), store.stack, isInJest);
       if (!exchange) return next(args);
-      store.exchange = exchange;
+      [store.exchange, exchange.promise] = [exchange, store];
       try {
         const changes = await exchange.changesTo(args.input);
         const result = await next(changes ? { ...args, input: { ...args.input, ...changes } } : args);
@@ -72,6 +73,19 @@ function addMiddleware(client, isInJest) {
   add(innermost, "trizoneRequest", "finalizeRequest", "low");
 }
 
+// Returns the promise of an operation. `state.isIgnored` is true until anything waits for it: `await`, `then` and
+// `Promise.all` all read a promise's constructor.
+function noteWaiting(promise, state) {
+  if (!hooks.isWatching || !types.isPromise(promise)) return promise;
+  const type = promise.constructor;
+  state.isIgnored = true;
+  const get = () => {
+    state.isIgnored = false;
+    return type;
+  };
+  return Object.defineProperty(promise, "constructor", { get, configurable: true });
+}
+
 const watched = new WeakSet();
 
 function watchVersion3(exported, isInJest) {
@@ -82,7 +96,11 @@ function watchVersion3(exported, isInJest) {
       // A test may have replaced parts of the client with mocks.
       if (!watched.has(this) && this.middlewareStack?.add) addMiddleware(this, isInJest);
       watched.add(this);
-      return stacks.run({ stack: currentStack() }, () => base.send.apply(this, args));
+      const store = { stack: currentStack() };
+      return noteWaiting(
+        stacks.run(store, () => base.send.apply(this, args)),
+        store,
+      );
     };
   }
 }
@@ -100,6 +118,8 @@ function watchVersion2(service, isInJest) {
       label(headers, stack);
     });
     if (!exchange) return;
+    const { promise } = request;
+    request.promise = () => noteWaiting(promise.call(request), exchange.promise);
     const waitingFor = (step) => (_request, done) => step().then(() => done(), done);
     const change = async () => {
       const changes = await exchange.changesTo(request.params);

@@ -130,6 +130,7 @@ class FileExplorer {
   async select(tests, others) {
     const counts = new Map();
     hooks.onOperation = (operation, stack) => test && !delivery.getStore() && new Exchange(test, operation, stack);
+    hooks.isWatching = settings.watches;
     if (settings.watches && !instrumented.has(this.#file)) reportUnmarked(this.#file);
     for (const [key, titles] of tests) {
       const name = `${this.#file}::${titles.join(" > ")}`;

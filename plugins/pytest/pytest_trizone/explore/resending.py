@@ -9,11 +9,17 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from importlib import import_module
 from io import BytesIO
-from typing import Any
+from typing import Any, Final
 
 # An ASGI scope or message, or a WSGI environment
 Message = dict[str, Any]
 Receive = Callable[[], Awaitable[Message]]
+_DECOMPRESSORS: Final = {
+    "gzip": ("gzip",),
+    "deflate": ("zlib",),
+    "br": ("brotli", "brotlicffi"),
+    "zstd": ("compression.zstd", "backports.zstd", "zstandard"),
+}
 
 
 @dataclass(slots=True)
@@ -40,12 +46,22 @@ class Response:
 
     def as_result(self) -> Message:
         """Return the response in the form of a Lambda function's result."""
-        body = b"".join(self.chunks).decode(errors="replace") or None
+        body = self._decompressed().decode(errors="replace") or None
         with suppress(ValueError, RecursionError):
             body = body and json.loads(body)
         # The length varies with the ids and times in the body.
         headers = {name: value for name, value in self.headers if name.lower() != "content-length"}
         return {"statusCode": self.status, "body": body, "headers": headers}
+
+    def _decompressed(self) -> bytes:
+        """Return the body as a client reads it. Compression would hide the ids and page tokens in it."""
+        body = b"".join(self.chunks)
+        encoding = next((value for name, value in self.headers if name.lower() == "content-encoding"), "")
+        # A client asks only for encodings whose module it has.
+        for module in _DECOMPRESSORS.get(encoding, ()):
+            with suppress(Exception):
+                return bytes(import_module(module).decompress(body))
+        return body
 
     @property
     def has_its_length(self) -> bool:

@@ -21,6 +21,12 @@ module.exports = {
     store.put({ id, n: 1 });
   },
 
+  // The write ends before the call does.
+  async forgetAndPoll(id) {
+    db.putItem({ TableName: "Shop", Item: itemOf(id) });
+    while (!(await store.get(id))) await store.get(id);
+  },
+
   async copy(from, to) {
     const { Item } = await db.getItem({ TableName: "Shop", Key: itemOf(from) });
     await store.put({ id: to, n: Number(Item?.n.N ?? 0) });
