@@ -171,6 +171,7 @@ def test_verdicts_follow_what_the_code_does_with_responses_errors_and_mocks(proj
         ("finding", "not-resent", "unprocessed items are logged"),
     }
     assert [count for what, count in report["left_out"].items() if "were not watched" in what] == [1]
+    assert len({one["line"] for one in results if one["problem"] == "not-awaited"}) == 4
     assert "call:    PUT /like\n" in ended.stdout
     for problem, test in [("applied-twice", "a response is serialized"), ("half-done", "middleware guards a request")]:
         finding = found["finding", problem, f"old data > {test}"]

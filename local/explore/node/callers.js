@@ -49,7 +49,8 @@ function addMiddleware(client, isInJest) {
       const store = stacks.getStore() ?? { stack: { lines: [] } };
       const exchange = begin(commandName.replace(/Command$/, ""), store.stack, isInJest);
       if (!exchange) return next(args);
-      [store.exchange, exchange.promise] = [exchange, store];
+      store.exchange = exchange;
+      exchange.isIgnored = () => store.isIgnored?.();
       try {
         const changes = await exchange.changesTo(args.input);
         const result = await next(changes ? { ...args, input: { ...args.input, ...changes } } : args);
@@ -73,20 +74,23 @@ function addMiddleware(client, isInJest) {
   add(innermost, "trizoneRequest", "finalizeRequest", "low");
 }
 
-// Returns the promise of an operation. `state.isIgnored` is true until anything waits for it: `await`, `then` and
+// Sets `operation.isIgnored`, which tells whether nothing has waited for its promise. `await`, `then` and
 // `Promise.all` all read a promise's constructor.
-function noteWaiting(promise, state) {
-  if (!hooks.isWatching || !types.isPromise(promise)) return promise;
+function noteWaiting(promise, operation) {
+  if (!hooks.isWatching || !types.isPromise(promise)) return;
   const type = promise.constructor;
-  state.isIgnored = true;
+  let isIgnored = true;
+  operation.isIgnored = () => isIgnored;
   const get = () => {
-    state.isIgnored = false;
+    isIgnored = false;
     return type;
   };
-  return Object.defineProperty(promise, "constructor", { get, configurable: true });
+  Object.defineProperty(promise, "constructor", { get, configurable: true });
 }
 
 const watched = new WeakSet();
+// The store of the last operation that the SDK v3 has started
+let latest;
 
 function watchVersion3(exported, isInJest) {
   for (const { prototype } of [exported?.DynamoDBClient, exported?.DynamoDBDocumentClient].filter(Boolean)) {
@@ -96,12 +100,19 @@ function watchVersion3(exported, isInJest) {
       // A test may have replaced parts of the client with mocks.
       if (!watched.has(this) && this.middlewareStack?.add) addMiddleware(this, isInJest);
       watched.add(this);
-      const store = { stack: currentStack() };
-      return noteWaiting(
-        stacks.run(store, () => base.send.apply(this, args)),
-        store,
-      );
+      const store = { stack: currentStack(), input: args[0]?.input };
+      const result = stacks.run(store, () => base.send.apply(this, args));
+      noteWaiting(result, store);
+      latest = store;
+      return result;
     };
+  }
+  // Methods such as `putItem` wait for the promise of `send`, and return one of their own.
+  const methods = exported?.DynamoDB?.prototype;
+  if (!methods || watched.has(methods)) return;
+  watched.add(methods);
+  for (const name of Object.keys(methods).filter((name) => types.isAsyncFunction(methods[name]))) {
+    after(methods, name, (result, [input]) => input && latest?.input === input && noteWaiting(result, latest));
   }
 }
 
@@ -118,8 +129,7 @@ function watchVersion2(service, isInJest) {
       label(headers, stack);
     });
     if (!exchange) return;
-    const { promise } = request;
-    request.promise = () => noteWaiting(promise.call(request), exchange.promise);
+    after(request, "promise", (promise) => noteWaiting(promise, exchange));
     const waitingFor = (step) => (_request, done) => step().then(() => done(), done);
     const change = async () => {
       const changes = await exchange.changesTo(request.params);

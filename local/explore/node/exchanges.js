@@ -9,8 +9,8 @@ const BODY_BYTES_MAX = 16_384;
 const WITH_REST = /^(Query|Scan|ExecuteStatement|Batch(Get|Write)Item)$/;
 
 class Exchange {
-  // What callers.js knows about the promise that the application got
-  promise = { isIgnored: false };
+  // Whether nothing has waited for the promise that the application got. callers.js sets it.
+  isIgnored = () => false;
   #call = Call.current;
   #uses = new Set();
   #release = () => {};
@@ -86,7 +86,7 @@ class Exchange {
   // The origin of the request, as local/explore/messages.py reads it
   toJSON() {
     const { name, number, httpRequest, channel, isRepeatable, hasSucceeded, result } = this.#call ?? {};
-    if (hasSucceeded && this.promise.isIgnored) this.#uses.add("not awaited");
+    if (hasSucceeded && this.isIgnored()) this.#uses.add("not awaited");
     return {
       ...this.#stack,
       id: this.#id,

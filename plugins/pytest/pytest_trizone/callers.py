@@ -65,7 +65,7 @@ class Use(Enum):
     READ_ATTRIBUTES = "read attributes"
     # Exploration has removed the items of this page.
     GOT_EMPTY_PAGE = "got empty page"
-    # The call ended before the response arrived.
+    # Nothing waited for the response, or the call ended before it arrived.
     NOT_AWAITED = "not awaited"
 
 

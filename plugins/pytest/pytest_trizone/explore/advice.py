@@ -26,7 +26,7 @@ def results_without_faults(run: Run) -> Iterator[Finding]:
             continue
         origin = run.origin(request)
         if request.is_write and Use.NOT_AWAITED in run.uses(request):
-            symptom = f"it outlived {origin.call_name}" if origin.call else ""
+            symptom = f"{origin.call_name} did not wait for it" if origin.call else ""
             yield Finding(Problem.NOT_AWAITED, Problem.NOT_AWAITED.value, request, Verdict.ADVICE, symptom)
         if origin.call:
             similar[origin.call, request.caller, request.shape].append(request)

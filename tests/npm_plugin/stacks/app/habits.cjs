@@ -2,10 +2,12 @@
 const http = require("node:http");
 const { serialize } = require("node:v8");
 const { gzipSync } = require("node:zlib");
-const { DynamoDB } = require("@aws-sdk/client-dynamodb");
+const { DynamoDB, PutItemCommand } = require("@aws-sdk/client-dynamodb");
+const { DocumentClient } = require("aws-sdk/clients/dynamodb");
 const store = require("./stores/v3.cjs");
 
 const db = new DynamoDB({});
+const documents = new DocumentClient({ endpoint: process.env.AWS_ENDPOINT_URL });
 const itemOf = (id) => ({ id: { S: id } });
 const batchOf = (ids) => ({ RequestItems: { Shop: ids.map((id) => ({ PutRequest: { Item: itemOf(id) } })) } });
 const transact = (id) => db.transactWriteItems({ TransactItems: [{ Put: { TableName: "Shop", Item: itemOf(id) } }] });
@@ -21,10 +23,14 @@ module.exports = {
     store.put({ id, n: 1 });
   },
 
-  // The write ends before the call does.
-  async forgetAndPoll(id) {
-    db.putItem({ TableName: "Shop", Item: itemOf(id) });
-    while (!(await store.get(id))) await store.get(id);
+  // The writes end before the call does.
+  async forgetAndPoll() {
+    db.putItem({ TableName: "Shop", Item: itemOf("b") });
+    db.send(new PutItemCommand({ TableName: "Shop", Item: itemOf("c") }));
+    documents.put({ TableName: "Shop", Item: { id: "d" } }).promise();
+    let page;
+    do page = await db.scan({ TableName: "Shop", ConsistentRead: true, Select: "COUNT" });
+    while (page.Count < 4 && !page.LastEvaluatedKey);
   },
 
   async copy(from, to) {

@@ -11,7 +11,7 @@ describe("old data", () => {
 
   test("a write is not awaited", () => app.forget("b"));
 
-  test("a write ends in time, but is not awaited", () => app.forgetAndPoll("b"));
+  test("a write ends in time, but is not awaited", () => app.forgetAndPoll());
 
   test("a stale read does not miss what a hook has stored", async () => {
     await cluster.settle();
