@@ -413,11 +413,11 @@ def test_stale_read_fault_still_works_alongside_replica_lag_and_a_leader_kill(
 def test_injected_faults_are_cleared_between_tests_unless_persistent(shared: SharedCluster) -> None:
     with as_a_test(shared) as cluster:
         control = Control(os.environ["TRIZONE_CONTROL_URL"], "")
-        lasting = control.call("request_fault", kind="error", error="ExpiredTokenException", lasting=True)["fault"]
+        lasting = control.call("request_fault", kind="error", error="ResourceNotFoundException", lasting=True)["fault"]
         with closing(RequestFaults(ClusterFolder(cluster.data_directory))) as by_command:
             by_command.add({"kind": "error", "error": "AccessDeniedException"})
     with as_a_test(shared) as cluster:
-        with pytest.raises(ClientError, match="ExpiredTokenException"):
+        with pytest.raises(ClientError, match="ResourceNotFoundException"):
             cluster.client.list_tables()
         assert cluster.client.list_tables()["TableNames"] == []
         control.call("heal", fault=lasting)

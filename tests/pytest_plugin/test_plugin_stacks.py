@@ -104,14 +104,15 @@ def marked_bugs(file):
             id="boto3 with Flask, and PynamoDB 6",
         ),
         pytest.param(
-            "shop_pynamodb+django shop_pynamodb_fixed+django shop_visits+django_async shop_boto3+uvicorn",
+            "shop_pynamodb+django shop_pynamodb_fixed+django shop_visits+django_async",
             OLDEST,
-            id="PynamoDB 5 with Django, and a server in a thread",
+            id="PynamoDB 5 with Django",
         ),
+        pytest.param("shop_boto3+django shop_boto3_fixed+django", LATEST, id="the latest Django"),
         pytest.param(
-            "shop_aiobotocore+fastapi shop_aiobotocore_fixed+fastapi shop_visits+httpx shop_boto3+django",
+            "shop_aiobotocore+fastapi shop_aiobotocore_fixed+fastapi shop_visits+httpx shop_boto3+uvicorn",
             LATEST,
-            id="aiobotocore with FastAPI, and the latest Django",
+            id="aiobotocore with FastAPI, and a server in a thread",
         ),
     ],
 )

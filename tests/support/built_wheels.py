@@ -72,13 +72,14 @@ class UserEnvironment:
     def packages(self) -> Path:
         """The directory with the pins and their dependencies. It exists only when it is complete."""
         digest = hashlib.sha256(repr((self.pins, self.python)).encode()).hexdigest()[:16]
-        return cache_root() / f"user-environment-{digest}"
+        # Exploration recognizes libraries by the name of their directory.
+        return cache_root() / f"user-environment-{digest}" / "site-packages"
 
     def download(self) -> None:
         print(f"the pytest plugin is tested with {self.pins[0]} on {self.python}")
         if self.packages.exists():
             return
-        cache_root().mkdir(parents=True, exist_ok=True)
+        self.packages.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=cache_root()) as scratch:
             target = Path(scratch, "packages")
             command = [*PIP, "--python", self.python, "install", "--no-warn-conflicts", "--target", target]
@@ -97,14 +98,7 @@ class UserEnvironment:
 # This aioboto3 brings botocore 1.34, the oldest that the plugin supports.
 OLDEST = UserEnvironment(
     ("3.10", "3.11"),
-    (
-        "aioboto3==12.3.0",
-        "pytest==8.3.5",
-        "pytest-xdist==3.6.1",
-        "pynamodb==5.5.1",
-        "django==5.2.20",
-        "uvicorn==0.54.0",
-    ),
+    ("aioboto3==12.3.0", "pytest==8.3.5", "pytest-xdist==3.6.1", "pynamodb==5.5.1", "django==5.2.20"),
 )
 LATEST = UserEnvironment(
     ("3.15",),

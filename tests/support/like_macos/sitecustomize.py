@@ -68,6 +68,8 @@ def audit(event, arguments):
 for module, names in MISSING.items():
     for name in names:
         vars(module).pop(name, None)
+# On Linux, this calls sched_getaffinity.
+os.process_cpu_count = os.cpu_count
 # `socket` has imported it, and it has already chosen epoll.
 sys.modules.pop("selectors", None)
 # Only the first process starts with the default limit. Its children inherit the limit that it sets.
