@@ -10,7 +10,7 @@ const { TrizoneError } = require("./errors.js");
 const START_TIMEOUT_MS = 120_000;
 const STDERR_KEPT = 2000;
 const INSTALL =
-  "install it with `uv tool install SOURCE` or `pipx install --python python3.14 SOURCE` (any of 3.11 to 3.14), " +
+  "install it with `uv tool install --python 3.14 SOURCE` or `pipx install --python python3.14 SOURCE`, " +
   "where SOURCE is a clone of Trizone's repository or its git+ URL. Or run the container trizone-single with " +
   "ports 8000 and 8999 published, and set TRIZONE_CONNECT=http://127.0.0.1:8999";
 
