@@ -4,6 +4,7 @@
 # accounts for a sixth of the speed, and version managers do not.
 SYSTEM_PYTHON := /usr/bin/python3
 PYTHONS := $(or $(PYTHON),$(SYSTEM_PYTHON) python3 python3.14)
+IS_SUPPORTED := -c 'import sys; sys.exit(sys.version_info[:2] != (3, 14))' 2>/dev/null
 VENV := .venv
 BIN := $(VENV)/bin
 # Runtime, test and build dependencies are installed separately, so that `make up` installs only what a cluster needs.
@@ -33,9 +34,9 @@ help: ## List the targets. Many pass ARGS="..." on to their command
 # The venv module would keep the links to an earlier Python, so they are removed.
 $(STAMP): pyproject.toml requirements.lock $(wildcard client/pyproject.toml)
 	@for python in $(PYTHONS); do \
-		$$python -c 'import sys; sys.exit(sys.version_info[:2] != (3, 14))' 2>/dev/null || continue; \
+		$$python $(IS_SUPPORTED) || continue; \
 		echo "setting up $(VENV) (first run only; this takes a few minutes)"; \
-		rm -f $(BIN)/python $(BIN)/python3*; \
+		$(BIN)/python $(IS_SUPPORTED) || rm -f $(BIN)/python $(BIN)/python3*; \
 		$$python -m venv $(VENV) >/dev/null 2>&1 && exit 0; \
 		rm -rf $(VENV); \
 	done; \

@@ -105,3 +105,11 @@ def test_venv_of_an_earlier_python_gets_the_new_interpreter(copy: Path) -> None:
     (copy / "bin" / "new").chmod(0o755)
     done = make(copy, "PYTHON=new", "INSTALL=$(BIN)/python -c 'import platform; print(platform.python_version())'")
     assert platform.python_version() in done.stdout.splitlines(), done.stderr
+
+
+def test_setup_keeps_the_interpreter_of_an_activated_venv(copy: Path) -> None:
+    put_python(copy, "python", "3.14")
+    (copy / ".venv").mkdir()
+    (copy / "bin").rename(copy / ".venv" / "bin")
+    make(copy, "PYTHON=.venv/bin/python")
+    assert (copy / "calls").read_text() == "python -m venv .venv\n"
