@@ -14,7 +14,7 @@ BUILD := $(VENV)/.installed-build
 INSTALL = $(BIN)/python -P scripts/setup_packages.py --use-pep517 --constraint requirements.lock
 
 .PHONY: setup help up status down raft compile clean test test-unit test-slow npm-packages test-programs test-compiled \
-	check check-javascript javascript-tools format sim soak matrix pairs model mutants up-compose engine \
+	test-interpreted check check-javascript javascript-tools format sim soak matrix pairs model mutants up-compose engine \
 	test-compose test-kubernetes stubs api-support settings cli-reference fault-reference kustomize wheel release \
 	wheels-check chaos-page bench \
 	bench-backups bench-checkers bench-dax bench-functions bench-goals bench-membership bench-page bench-paired \
@@ -110,6 +110,9 @@ test-programs: $(TESTS)
 HOT_TESTS := tests/archive tests/compiled/test_compiled_forms.py $(wildcard tests/dax/test_dax_serving_*.py) tests/dax/test_dax_cache_lru.py tests/dynamo tests/node tests/replication tests/router tests/wire tests/services/test_services_strong_load.py tests/services/test_services_strong_protocol.py
 test-compiled: $(TESTS) compile ## Check that compiled and interpreted code behave alike
 	TRIZONE_COMPILED=1 $(PARALLEL) -m "not interpreted and not cluster and (simulation or not slow)" $(ARGS) $(HOT_TESTS)
+
+test-interpreted: $(TESTS) ## Test uncompiled processes: the wheel, killed processes and conformance
+	TRIZONE_COMPILED=0 $(PARALLEL) -k "fast or (packaging and not example and not compile)" $(ARGS) tests/packaging/test_packaging_installed.py tests/cluster/test_cluster_kills.py tests/conformance
 
 check: $(TESTS) check-javascript ## Check formatting, lint, types, imports, stubs and conventions
 	$(BIN)/ruff format --check .

@@ -504,6 +504,7 @@ def expected_pages(count: int, limit: int | None) -> list[int]:
     return [limit] * (count // limit) + [count % limit]
 
 
+# `make test-interpreted` also runs the slow cases, in every CI run.
 @pytest.mark.parametrize(
     "kinds", [KINDS[0], *(pytest.param(*case.values, id=case.id, marks=SLOW) for case in KINDS[1:])]
 )
