@@ -72,14 +72,12 @@ class Operator:
         request = catalog_pb2.ChangeNode(node_id=node_id, change=catalog_pb2.DRAIN_NODE)
         self._request(f"a drain of {node_id}", services.ADMIN_SET_NODE, request, data_pb2.NodeReply)
 
-    def _request[Reply: _Reply](self, what: str, path: str, request: Any, reply_type: type[Reply]) -> None:
+    def _request(self, what: str, path: str, request: Any, reply_type: type[_Reply]) -> None:
         self._cluster.clients.loop.create_task(
             self._send_with_retries(what, path, request, reply_type), name="operator"
         )
 
-    async def _send_with_retries[Reply: _Reply](
-        self, what: str, path: str, request: Any, reply_type: type[Reply]
-    ) -> None:
+    async def _send_with_retries(self, what: str, path: str, request: Any, reply_type: type[_Reply]) -> None:
         """Send the request until the catalog's leader accepts or refuses it, at most `_TRIES_MAX` times."""
         pace, node_id = self._cluster.knobs.pace, self._randomness.choice([*self._cluster.machines])
         for _ in range(_TRIES_MAX):

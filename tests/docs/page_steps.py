@@ -157,7 +157,8 @@ def end_of_shown(shown: tuple[str, ...], output: str) -> int:
             (
                 first
                 for first in places
-                if len(lines) >= first + len(run) and all(map(_is_line, run, lines[first:], strict=False))
+                if len(lines) >= first + len(run)
+                and all(map(_is_line, run, lines[first : first + len(run)], strict=True))
             ),
             None,
         )
