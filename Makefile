@@ -16,7 +16,7 @@ INSTALL = $(BIN)/python -P scripts/setup_packages.py --use-pep517 --constraint r
 .PHONY: setup help up status down raft compile clean test test-unit test-slow npm-packages test-programs test-compiled \
 	test-interpreted check check-javascript javascript-tools format sim soak matrix pairs model mutants up-compose engine \
 	test-compose test-kubernetes stubs api-support settings cli-reference fault-reference kustomize wheel release \
-	wheels-check chaos-page bench \
+	json-reference wheels-check chaos-page bench \
 	bench-backups bench-checkers bench-dax bench-functions bench-goals bench-membership bench-page bench-paired \
 	bench-peers bench-reads bench-regions bench-sdk bench-splits bench-streams bench-sustained bench-testing bench-vectors
 
@@ -264,6 +264,9 @@ cli-reference: $(TESTS) ## Write docs/reference/cli.md from the commands and scr
 
 fault-reference: $(TESTS) ## Write docs/reference/faults.md from the faults and scripts/fault_notes.md
 	$(BIN)/python -m scripts.generate_faults
+
+json-reference: $(TESTS) ## Write the tables of docs/reference/json.md from the output of a real cluster
+	TRIZONE_RECORD_JSON=1 $(PYTEST) -q tests/docs/test_docs_json_output.py
 
 kustomize: $(TESTS) ## Write the Kustomize files in deploy/kubernetes from the Helm chart
 	$(BIN)/python -m scripts.generate_kustomize
