@@ -45,6 +45,7 @@ OFFSETS = range(1110, CHOSEN_PORT_MIN - max(PORTS), 30)
 # Files that contain ports are copied, and directories that clusters write to are left out. The rest is linked.
 COPIED = ("cluster.yaml", "examples")
 NOT_CLONED = (".git", ".venv", "data", "world")
+SYSTEM_PATH = "/usr/local/bin:/usr/bin:/bin"
 # The file that the Makefile creates when .venv is complete.
 STAMP = ".installed"
 
@@ -90,13 +91,18 @@ class Reader:
         self._project.mkdir()
         self._stop = stop
         self._ports = Ports(directory)
-        self._terminals: dict[str, Terminal] = {}
+        # By name, and by whether the reader has installed anything for that terminal.
+        self._terminals: dict[tuple[str, bool], Terminal] = {}
+        self._has_only_cloned = False
         home = directory / "home"
-        home.mkdir()
+        # The quick start's Python environment, which the PATH below stands in for.
+        activate = home / "try-trizone" / "bin" / "activate"
+        activate.parent.mkdir(parents=True)
+        activate.touch()
         self._environment = {
             "HOME": str(home),
             # Stands in for what the pages have the reader install: trizone, aws, and a Python with boto3 and pytest.
-            "PATH": f"{Path(sys.prefix) / 'bin'}:/usr/local/bin:/usr/bin:/bin",
+            "PATH": f"{Path(sys.prefix) / 'bin'}:{SYSTEM_PATH}",
             "LANG": "C.UTF-8",
             # Plain text. On a dumb terminal, rich does not query the size, so the variables provide it.
             "TERM": "dumb",
@@ -128,7 +134,10 @@ class Reader:
     def follow(self, page: str) -> None:
         """Take every step of the page. If one fails, raises PageError with the page, the line and the output."""
         try:
-            for step in steps_of((ROOT / page).read_text(encoding="utf-8")):
+            text = (ROOT / page).read_text(encoding="utf-8")
+            # `make up` needs no installation, so the page's other commands in the clone must not need one either.
+            self._has_only_cloned = bool(re.search(r"^make up(?!\S)", text, re.MULTILINE))
+            for step in steps_of(text):
                 if self._stop.is_set():
                     raise PageError(f"{step.line}: stopped here, because the tests have ended")
                 match step:
@@ -148,9 +157,11 @@ class Reader:
         return self._project if terminal == PROJECT_TERMINAL else self._directory
 
     def _terminal(self, name: str) -> Terminal:
-        if name not in self._terminals:
-            self._terminals[name] = Terminal(self._directory_of(name), self._environment)
-        return self._terminals[name]
+        is_installed = name == PROJECT_TERMINAL or not self._has_only_cloned
+        if (name, is_installed) not in self._terminals:
+            environment = self._environment if is_installed else self._environment | {"PATH": SYSTEM_PATH}
+            self._terminals[name, is_installed] = Terminal(self._directory_of(name), environment)
+        return self._terminals[name, is_installed]
 
     def _interrupt(self, step: Interrupt) -> None:
         try:

@@ -30,7 +30,20 @@ def lines_with(pattern: str) -> list[str]:
 
 def test_no_page_tells_users_to_run_commands_from_the_repository_venv() -> None:
     """A clone's editable install shadows a user's packages, such as `services` and `cli`."""
-    assert lines_with(r"^ *(?:\. |source )?\.venv/bin/.*") == []
+    assert lines_with(r"^ *(?:\. |source )?\.venv/bin/(?!trizone ).*") == []
+
+
+def test_no_page_runs_an_installed_trizone_after_make_up() -> None:
+    """This also covers the blocks that the page runner skips."""
+    assert lines_with(r"^make up\s(?s:.*?)^(trizone .*)") == []
+
+
+def test_troubleshooting_names_every_package_that_holds_back_the_next_python() -> None:
+    obstacles = re.findall(
+        r"^# (.+ no wheels? for) Python (\S+)\.$", (ROOT / "pyproject.toml").read_text(), re.MULTILINE
+    )
+    page = (ROOT / "docs" / "troubleshooting.md").read_text(encoding="utf-8")
+    assert re.findall(r"\. ([^.|]+ no wheels? for) (\S+)\. ", page) == obstacles
 
 
 def test_the_readme_selects_a_supported_python() -> None:
