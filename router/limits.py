@@ -186,8 +186,12 @@ TABLE_CHANGE_ATTEMPTS_MAX = 64
 COUNT_WAIT_MS_MAX = 500
 # Requests waiting for one count. Further ones immediately get the previous count.
 COUNT_WAITERS_MAX = 512
-# The minimum time between the starts of two counts of a table, in ms and as a multiple of the last count's duration.
-# Even with constant polling, a large table is therefore counted at most a tenth of the time.
+# A table is small if its last count stayed within these limits, including its indexes. It is counted for every request.
+SMALL_COUNT_ITEMS_MAX = 5_000
+SMALL_COUNT_BYTES_MAX = 8 * 1024 * 1024
+SMALL_COUNT_PAGES_MAX = 256
+# The minimum time between the starts of two counts of any other table, in ms and as a multiple of the last count's
+# duration. Even with constant polling, a large table is therefore counted at most a tenth of the time.
 COUNT_INTERVAL_MS_MIN = 2_000
 COUNT_REST_FACTOR = 10
 # Pages in flight for all counts together. Counts take turns, so a small table does not wait for a large one.

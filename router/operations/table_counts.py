@@ -2,7 +2,10 @@
 
 Counts are not persisted, and writes do not update them, so restarts, failovers, moves and the age of the data do not
 affect their accuracy. Replicas return pages without items, as for Select=COUNT. A table is counted only on request, and
-only for a small fraction of the time. If counting is slow, the caller gets the previous counts.
+a large one only for a small fraction of the time. If counting is slow, the caller gets the previous counts.
+
+Invariant: unless counting is slow or fails, the counts of a small table include every write that was acknowledged
+before the request.
 """
 
 from __future__ import annotations
@@ -37,10 +40,16 @@ class _LastCount(NamedTuple):
     counts: Counts
     begun_s: float
     took_s: float
+    is_small: bool = False
 
     def is_due(self, now_s: float) -> bool:
         """Whether enough time has passed to start another count."""
-        return now_s - self.begun_s >= max(limits.COUNT_INTERVAL_MS_MIN / 1000, self.took_s * limits.COUNT_REST_FACTOR)
+        rest_s = max(limits.COUNT_INTERVAL_MS_MIN / 1000, self.took_s * limits.COUNT_REST_FACTOR)
+        return self.is_small or now_s - self.begun_s >= rest_s
+
+    @property
+    def takes_too_long(self) -> bool:
+        return not self.is_small and self.took_s * 1000 >= limits.COUNT_WAIT_MS_MAX
 
 
 class _Part(NamedTuple):
@@ -53,10 +62,10 @@ class _Part(NamedTuple):
 
 
 class _Run:
-    __slots__ = ("begun_s", "counts", "failures", "in_flight", "pages", "parts", "table_id", "waiters")
+    __slots__ = ("begun_s", "counts", "failures", "in_flight", "latecomers", "pages", "parts", "table", "waiters")
 
     def __init__(self, table: TableInfo, partitions: PartitionMap, now_s: float) -> None:
-        self.table_id = table.table_id
+        self.table = table
         self.begun_s = now_s
         # The key ranges that have not been requested yet.
         self.parts = deque(_parts_of(table, partitions))
@@ -65,6 +74,17 @@ class _Run:
         self.failures = 0
         self.counts: dict[int, ItemCounts] = {}
         self.waiters: list[OnCounts] = []
+        # Callers that arrived during this run, which may have missed their writes.
+        self.latecomers: list[OnCounts] = []
+
+    @property
+    def is_small(self) -> bool:
+        """Whether the part that has been counted so far is small."""
+        return (
+            self.pages + self.in_flight + len(self.parts) <= limits.SMALL_COUNT_PAGES_MAX
+            and sum(items for items, _ in self.counts.values()) <= limits.SMALL_COUNT_ITEMS_MAX
+            and sum(size_bytes for _, size_bytes in self.counts.values()) <= limits.SMALL_COUNT_BYTES_MAX
+        )
 
     def add(self, part: _Part, result: data_pb2.Result) -> None:
         """Add one page of `part` to the counts, and queue the rest of its range."""
@@ -83,6 +103,8 @@ class _PagePending(Pending):
         self.range = part.plan.range_read(part.slice, 0, PAGE_BYTES_MAX)
         if part.plan.index is None:
             self.range.vector_dimensions.update(vector_dimensions(part.plan.table.indexes))
+        # A follower may lack the latest writes. The rest of a large table is left to the nearest replicas.
+        self.prefers_leader = run.is_small
         self._counts = counts
         self._run = run
         self._part = part
@@ -119,7 +141,7 @@ class TableCounts:
         return {} if known is None else known.counts
 
     def refresh(self, table: TableInfo, callback: OnCounts) -> None:
-        """Recount the table unless it was counted recently. Pass the newest counts to `callback`.
+        """Recount the table unless it is large and was counted recently. Pass the newest counts to `callback`.
 
         The wait is at most COUNT_WAIT_MS_MAX. If the table's first count takes longer, the counts are partial.
         """
@@ -127,13 +149,16 @@ class TableCounts:
         if known is not None and not known.is_due(self._clock.monotonic()):
             callback(known.counts)
             return
-        run = self._runs.get(table.table_id) or self._begin(table)
-        takes_too_long = known is not None and known.took_s * 1000 >= limits.COUNT_WAIT_MS_MAX
-        if run is None or takes_too_long or len(run.waiters) >= limits.COUNT_WAITERS_MAX:
+        waiters = None
+        if (run := self._runs.get(table.table_id)) is not None:
+            run.table, waiters = table, run.latecomers
+        elif (run := self._begin(table)) is not None:
+            waiters = run.waiters
+        if waiters is None or len(waiters) >= limits.COUNT_WAITERS_MAX or (known is not None and known.takes_too_long):
             callback(self.known(table.table_id))
         else:
-            run.waiters.append(callback)
-            self._port.call_later(limits.COUNT_WAIT_MS_MAX, lambda: self._time_up(run, callback))
+            waiters.append(callback)
+            self._port.call_later(limits.COUNT_WAIT_MS_MAX, lambda: self._time_up(table.table_id, waiters, callback))
         self._submit_pages()
 
     def received(self, run: _Run, part: _Part, result: data_pb2.Result, submitted_s: float) -> None:
@@ -204,25 +229,28 @@ class TableCounts:
             self._turns.append(run)
 
     def _end(self, run: _Run) -> None:
-        del self._runs[run.table_id]
-        now_s = self._clock.monotonic()
-        before = self._known.pop(run.table_id, None)
+        table_id, now_s = run.table.table_id, self._clock.monotonic()
+        del self._runs[table_id]
+        before = self._known.pop(table_id, None)
         if run.failures < limits.COUNT_FAILURES_MAX:
-            known = _LastCount(run.counts, run.begun_s, now_s - run.begun_s)
+            known = _LastCount(run.counts, run.begun_s, now_s - run.begun_s, run.is_small)
         else:
             # The count failed. A duration of 0 allows a retry soon, and previous counts are kept if there are any.
-            known = _LastCount(run.counts, now_s, 0.0) if before is None else before._replace(begun_s=now_s, took_s=0.0)
-        self._known[run.table_id] = known
+            known = _LastCount(run.counts if before is None else before.counts, now_s, 0.0)
+        self._known[table_id] = known
         if len(self._known) > limits.COUNTED_TABLES_MAX:
             del self._known[next(iter(self._known))]
-        waiters, run.waiters = run.waiters, []
-        for callback in waiters:
-            callback(known.counts)
+        finished = [run.waiters, run.latecomers]
+        if run.latecomers and known.is_small and (following := self._begin(run.table)) is not None:
+            following.waiters = finished.pop()
+        for waiters in finished:
+            while waiters:
+                waiters.pop(0)(known.counts)
 
-    def _time_up(self, run: _Run, callback: OnCounts) -> None:
-        if callback in run.waiters:
-            run.waiters.remove(callback)
-            callback(self.known(run.table_id) or dict(run.counts))
+    def _time_up(self, table_id: int, waiters: list[OnCounts], callback: OnCounts) -> None:
+        if callback in waiters:
+            waiters.remove(callback)
+            callback(self.known(table_id) or dict(self._runs[table_id].counts))
 
 
 def _parts_of(table: TableInfo, partitions: PartitionMap) -> list[_Part]:

@@ -40,7 +40,7 @@ def expected_counts(items: int) -> dict[str, tuple[int, int]]:
 
 
 def wait_for_counts(client: Any, items: int) -> None:
-    """Routers cache a count for some seconds, and global indexes are updated asynchronously."""
+    """Global indexes are updated asynchronously."""
     expected = expected_counts(items)
     wait_until(lambda: reported_counts(client) == expected, timeout_s=SETTLE_S, what=f"{items} items are counted")
 

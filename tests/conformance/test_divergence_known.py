@@ -16,7 +16,7 @@ import boto3
 import pytest
 from botocore import UNSIGNED
 from botocore.config import Config
-from conformance_support import VALIDATION, Tables, assert_eventually, client_for, item, put_all, table_request, values
+from conformance_support import VALIDATION, Tables, client_for, item, put_all, table_request, values
 from refusals import refusal
 from table_builder import provisioned
 
@@ -80,14 +80,19 @@ def test_table_arn_is_accepted_with_a_different_aws_partition_and_region(endpoin
     assert china.describe_table(TableName=arn.replace(":aws:", ":aws-cn:"))["Table"]["TableArn"] == arn
 
 
-def test_item_count_and_table_size_are_updated_within_seconds(tables: Tables) -> None:
+def test_item_count_and_table_size_of_a_small_table_are_current(tables: Tables) -> None:
     table = tables.create("pk", *[item(pk=f"k{n}") for n in range(10)])
 
     def counted() -> tuple[int, int]:
         found = tables.client.describe_table(TableName=table)["Table"]
         return found["ItemCount"], found["TableSizeBytes"]
 
-    assert_eventually(counted, (10, 40))
+    assert counted() == (10, 40)
+    tables.client.delete_item(TableName=table, Key=item(pk="k0"))
+    assert counted() == (9, 36)
+    puts = [{"Put": {"TableName": table, "Item": item(pk=f"t{n}")}} for n in range(10)]
+    tables.client.transact_write_items(TransactItems=puts)
+    assert counted() == (19, 76)
 
 
 def test_table_accepts_writes_as_soon_as_create_table_returns(tables: Tables) -> None:

@@ -71,21 +71,62 @@ def test_table_with_many_pages_is_counted_completely(bench: Any) -> None:
     assert count_and_size(bench) == sizes(items)
 
 
-def test_item_count_is_cached_until_the_refresh_interval_has_passed(bench: Any) -> None:
+def make_large(bench: Any) -> int:
+    """Store just too many bytes for a small table, and return the number of items."""
+    count = limits.SMALL_COUNT_BYTES_MAX // 400_000 + 1
+    for number in range(count):
+        bench.store("things", item(1000 + number, v={"S": "x" * 400_000}))
+    return count
+
+
+def test_count_of_a_small_table_includes_every_earlier_write_and_is_read_from_the_leaders(bench: Any) -> None:
+    for number in range(3):
+        call = bench.dispatch("DescribeTable", {"TableName": "things"})
+        assert [pending.prefers_leader for pending in bench.submitted] == [True] * len(bench.partitions)
+        bench.run()
+        assert call.response["Table"]["ItemCount"] == number
+        bench.store("things", item(number))
+
+
+def test_requests_that_arrive_during_a_count_of_a_small_table_share_the_next_count(bench: Any) -> None:
+    first = bench.dispatch("DescribeTable", {"TableName": "things"})
+    bench.run(operations_max=len(bench.partitions) - 1)
+    for number in range(30):
+        bench.store("things", item(number))
+    later = [bench.dispatch("DescribeTable", {"TableName": "things"}) for _ in range(5)]
+    bench.run()
+    assert first.response["Table"]["ItemCount"] < 30
+    assert [call.response["Table"]["ItemCount"] for call in later] == [30] * 5
+    assert len(bench.served) == 2 * len(bench.partitions)
+
+
+def test_request_that_waits_for_the_next_count_gets_the_last_one_in_time(bench: Any) -> None:
     bench.store("things", item(1))
-    assert count_and_size(bench)[0] == 1
+    _, later = (bench.dispatch("DescribeTable", {"TableName": "things"}) for _ in range(2))
+    bench.run(operations_max=len(bench.partitions))
+    assert later.responses == []
+    bench.pass_ms(limits.COUNT_WAIT_MS_MAX)
+    bench.run()
+    assert (len(later.responses), later.response["Table"]["ItemCount"]) == (1, 1)
+
+
+@pytest.mark.parametrize("large_by", ["bytes", "items"])
+def test_count_of_a_large_table_is_cached_until_the_refresh_interval_has_passed(bench: Any, large_by: str) -> None:
+    count = make_large(bench) if large_by == "bytes" else limits.SMALL_COUNT_ITEMS_MAX + 1
+    for number in range(count if large_by == "items" else 0):
+        bench.store("things", item(1000 + number, v={"S": ""}))
+    assert count_and_size(bench)[0] == count
     bench.store("things", item(2))
     bench.served.clear()
     bench.pass_ms(limits.COUNT_INTERVAL_MS_MIN - 1)
-    assert count_and_size(bench)[0] == 1
+    assert count_and_size(bench)[0] == count
     assert bench.served == []
     bench.pass_ms(1)
-    assert count_and_size(bench)[0] == 2
+    assert count_and_size(bench)[0] == count + 1
 
 
 def test_describe_table_does_not_block_on_a_slow_item_count(bench: Any) -> None:
-    for number in range(10):
-        bench.store("things", item(number))
+    count = make_large(bench)
     call = bench.dispatch("DescribeTable", {"TableName": "things"})
     bench.pass_ms(limits.COUNT_WAIT_MS_MAX - 1)
     assert call.responses == []
@@ -95,15 +136,15 @@ def test_describe_table_does_not_block_on_a_slow_item_count(bench: Any) -> None:
     bench.run()
     bench.served.clear()
     bench.pass_ms(limits.COUNT_INTERVAL_MS_MIN)
-    assert count_and_size(bench)[0] == 10
+    assert count_and_size(bench)[0] == count
     assert bench.served == []
     # The next count would take too long as well, so the last one is returned immediately.
     bench.store("things", item(10))
     bench.pass_ms(limits.COUNT_WAIT_MS_MAX * limits.COUNT_REST_FACTOR)
     again = bench.dispatch("DescribeTable", {"TableName": "things"})
-    assert again.response["Table"]["ItemCount"] == 10
+    assert again.response["Table"]["ItemCount"] == count
     bench.run()
-    assert count_and_size(bench)[0] == 11
+    assert count_and_size(bench)[0] == count + 1
 
 
 def test_describe_table_returns_the_previous_item_count_when_no_replica_responds(bench: Any) -> None:
