@@ -7,12 +7,14 @@ import ssl
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
+from http import HTTPStatus
 from socketserver import TCPServer, ThreadingMixIn
-from typing import Any, Final, Protocol
+from typing import IO, Any, Final, Protocol
 from wsgiref.headers import Headers
 from wsgiref.simple_server import ServerHandler, WSGIRequestHandler, WSGIServer
 
 from runtime.clock import SystemClock
+from runtime.http_syntax import ChunkDecoder, MalformedChunk, is_chunked, split_target
 
 Application = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 
@@ -25,6 +27,40 @@ HANDSHAKE_S_MAX: Final = 5.0
 REQUEST_LINE_BYTES_MAX: Final = 65536
 # With this header, a successful POST keeps the connection open. Browsers cannot send it, so they hold no threads.
 KEEP_ALIVE: Final = "Keep-Alive"
+
+
+class UnreadableBody(Exception):
+    """A request's body is malformed or too large. The arguments are the HTTP status and the reason."""
+
+
+def read_body(environ: dict[str, Any], bytes_max: int) -> bytes:
+    """Read a request's body, whether it has a length or is chunked. Raises UnreadableBody."""
+    too_large = UnreadableBody(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, f"the request is larger than {bytes_max >> 20} MiB")
+    length, file = environ.get("CONTENT_LENGTH", "").strip().lstrip("0") or "0", environ["wsgi.input"]
+    if (coding := environ.get("HTTP_TRANSFER_ENCODING")) is not None:
+        if not is_chunked(coding.encode("latin-1")):
+            raise UnreadableBody(HTTPStatus.NOT_IMPLEMENTED, "the only supported Transfer-Encoding is chunked")
+        body = _read_chunks(file, bytes_max)
+    elif not length.isdecimal():
+        raise UnreadableBody(HTTPStatus.LENGTH_REQUIRED, "the request needs a valid Content-Length")
+    elif len(length) >= 20 or int(length) > bytes_max:
+        raise too_large
+    elif len(body := file.read(int(length))) < int(length):
+        raise UnreadableBody(HTTPStatus.BAD_REQUEST, "the request body is incomplete")
+    if len(body) > bytes_max:
+        raise too_large
+    return body
+
+
+def _read_chunks(file: IO[bytes], bytes_max: int) -> bytes:
+    """Read a chunked body, stopping once it has more than `bytes_max` bytes."""
+    chunks, body = ChunkDecoder(), bytearray()
+    with suppress(MalformedChunk):
+        while line := file.readline(REQUEST_LINE_BYTES_MAX):
+            body += chunks.decode(line)[0]
+            if chunks.is_complete or len(body) > bytes_max:
+                return bytes(body)
+    raise UnreadableBody(HTTPStatus.BAD_REQUEST, "the request body has an incomplete or malformed chunk")
 
 
 class Tls(Protocol):
@@ -93,6 +129,10 @@ class Exchange(ServerHandler):
 
     def _flush(self) -> None:
         data, self._unsent = self._unsent, b""
+        if self.request_handler.command == "HEAD":
+            self.stdout.write(data[: data.find(b"\r\n\r\n") + 4])
+            # This ends the response quietly, even if it is an endless stream.
+            raise ConnectionAbortedError
         self.stdout.write(data)
 
     def finish_content(self) -> None:
@@ -123,10 +163,14 @@ class QuietHandler(WSGIRequestHandler):
         """Serve one request. Unlike the base class's `handle`, this can be called repeatedly on a connection."""
         self.close_connection = True
         self.raw_requestline = self.rfile.readline(REQUEST_LINE_BYTES_MAX + 1)
+        if self.raw_requestline == b"\r\n":
+            self.raw_requestline = self.rfile.readline(REQUEST_LINE_BYTES_MAX + 1)
         if len(self.raw_requestline) > REQUEST_LINE_BYTES_MAX:
             self.requestline = self.request_version = self.command = ""
             self.send_error(414)
         elif self.parse_request():
+            if "100-continue" in self.headers.get("Expect", "").lower() and self.request_version != "HTTP/1.0":
+                self.wfile.write(b"HTTP/1.1 100 Continue\r\n\r\n")
             server: Any = self.server
             files: Any = self.rfile, self.wfile, self.get_stderr()
             exchange = self.exchange_type(files[0], files[1], files[2], self.get_environ())
@@ -139,9 +183,13 @@ class QuietHandler(WSGIRequestHandler):
     def get_environ(self) -> dict[str, Any]:
         """Return the WSGI environment, extended with the scheme and the client certificate's role and expiry."""
         server: Any = self.server
+        host, self.path = split_target(self.path)
+        environ = super().get_environ() | ({"HTTP_HOST": host} if host else {})
+        if self.command == "HEAD":
+            environ["REQUEST_METHOD"] = "GET"
         if server.tls is None:
-            return {**super().get_environ(), ROLE: ""}
-        environ = {**super().get_environ(), "HTTPS": "on", ROLE: server.tls.peer_role(self.connection)}
+            return environ | {ROLE: ""}
+        environ |= {"HTTPS": "on", ROLE: server.tls.peer_role(self.connection)}
         if certificate := self.connection.getpeercert():
             environ[CERTIFICATE_S_LEFT] = (
                 ssl.cert_time_to_seconds(certificate["notAfter"]) - SystemClock.wall_ms() / 1000

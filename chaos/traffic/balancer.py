@@ -58,7 +58,7 @@ class _Reader:
 
     def on_header(self, name: bytes, value: bytes) -> None:
         if len(self.current.headers) < HEADERS_MAX:
-            self.current.headers[name.lower()] = value
+            self.current.headers[name.lower()] = value.rstrip()
 
     def on_body(self, data: bytes) -> None:
         if len(self.current.body) < BODY_BYTES_MAX:

@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 
 from local.base.errors import CommandError
 from runtime.json_type import Json
-from runtime.wsgi import QuietHandler, ThreadedServer, Tls
+from runtime.wsgi import QuietHandler, ThreadedServer, Tls, UnreadableBody, read_body
 
 VERSION: Final = 1
 PREFIX: Final = f"/v{VERSION}/"
@@ -94,7 +94,7 @@ class Application:
             if method == "describe":
                 arguments.setdefault("host", _host_of(environ))
             status, result = self._call(method, arguments)
-        except _Refusal as refusal:
+        except (_Refusal, UnreadableBody) as refusal:
             status, result = failure(*refusal.args)
         body = json.dumps(result).encode() + b"\n"
         start_response(f"{status.value} {status.phrase}", [*_HEADERS, ("Content-Length", str(len(body)))])
@@ -144,14 +144,7 @@ def _method_of(environ: Environ) -> str:
 
 
 def _arguments_of(environ: Environ) -> Json:
-    length: str = environ.get("CONTENT_LENGTH") or "0"
-    if "HTTP_TRANSFER_ENCODING" in environ or not (length.isdecimal() and len(length) < 20):
-        raise _Refusal(HTTPStatus.LENGTH_REQUIRED, "the request needs a valid Content-Length")
-    if int(length) > BODY_BYTES_MAX:
-        raise _Refusal(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, f"the request is larger than {BODY_BYTES_MAX >> 20} MiB")
-    body = environ["wsgi.input"].read(int(length))
-    if len(body) < int(length):
-        raise _Refusal(HTTPStatus.BAD_REQUEST, "the request body is incomplete")
+    body = read_body(environ, BODY_BYTES_MAX)
     if body and environ.get("CONTENT_TYPE", "").partition(";")[0].strip().lower() != "application/json":
         raise _Refusal(HTTPStatus.UNSUPPORTED_MEDIA_TYPE, "the Content-Type must be application/json")
     try:

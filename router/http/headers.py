@@ -9,23 +9,21 @@ TARGET = 1
 AUTHORIZATION = 2
 EXPECT = 3
 CONTENT_LENGTH = 4
-UPGRADE = 5
-TRANSFER_ENCODING = 6
-HOST = 7
+TRANSFER_ENCODING = 5
+HOST = 6
 # The remaining kinds are rare, and most are handled by router.http.special.
-CONTENT_ENCODING = 8
-ACCEPT_ENCODING = 9
-ORIGIN = 10
-CORS_METHOD = 11
-CORS_HEADERS = 12
-TRACE = 13
+CONTENT_ENCODING = 7
+ACCEPT_ENCODING = 8
+ORIGIN = 9
+CORS_METHOD = 10
+CORS_HEADERS = 11
+TRACE = 12
 # Keyed by the header name in lower case.
 KINDS = {
     b"x-amz-target": TARGET,
     b"authorization": AUTHORIZATION,
     b"expect": EXPECT,
     b"content-length": CONTENT_LENGTH,
-    b"upgrade": UPGRADE,
     b"transfer-encoding": TRANSFER_ENCODING,
     b"host": HOST,
     b"content-encoding": CONTENT_ENCODING,
@@ -35,17 +33,9 @@ KINDS = {
     b"access-control-request-headers": CORS_HEADERS,
     b"x-trizone-trace": TRACE,
 }
-LISTS = frozenset((CONTENT_ENCODING, ACCEPT_ENCODING))
-_NAMES = {kind: name for name, kind in KINDS.items()}
+LISTS = frozenset((EXPECT, TRANSFER_ENCODING, CONTENT_ENCODING, ACCEPT_ENCODING))
 
 # The values of a request's known headers, keyed by kind.
 Head = dict[int, bytes]
 # Every header as it was sent. Kept only where signatures are checked or requests are logged.
 RawHeaders = list[tuple[bytes, bytes]]
-
-
-def head_without_upgrade(method: bytes, path: bytes, head: Head) -> bytes:
-    """Rebuild the request line and the known headers without Upgrade, including the final blank line."""
-    lines = [method + b" " + path + b" HTTP/1.1"]
-    lines += (b"%b: %b" % (_NAMES[kind], value) for kind, value in head.items() if kind != UPGRADE)
-    return b"\r\n".join(lines) + b"\r\n\r\n"

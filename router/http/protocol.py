@@ -185,7 +185,7 @@ class HttpConnection(asyncio.Protocol):
         return True
 
     def fail(self, error: BaseException) -> None:
-        """Handle a bug in a parser callback: respond with 500 and close this connection. The process continues."""
+        """Handle a bug in the reader: respond with 500 and close this connection. The process continues."""
         log.error("http_callback_failed", exc_info=error)
         self.refuse(500, refusals.FAILED)
 
@@ -211,12 +211,11 @@ class HttpConnection(asyncio.Protocol):
             begin = end
         return b""
 
-    def malformed(self, data: bytes) -> None:
-        """Reject input that is not valid HTTP/1.1. An HTTP/2 preface gets an HTTP/2 response."""
-        if self._queue or self._transport is None or not data.startswith(http2.PREFACE):
+    def refuse_http2(self, data: bytes) -> None:
+        """Reject `data`, which starts with the HTTP/2 preface, with an HTTP/2 response."""
+        if self._queue or self._transport is None:
             self.refuse(400, refusals.MALFORMED)
             return
-        self._reader.reading_head = False
         refusal = http2.Refusal(self, self._transport, self.server.sdk_address)
         self._transport.set_protocol(refusal)
         refusal.data_received(data[len(http2.PREFACE) :])
@@ -259,7 +258,7 @@ class HttpConnection(asyncio.Protocol):
             self._serve_public(exchange, method, path, head)
         elif path != b"/" and headers.AUTHORIZATION in head and (error := second_signature_error(path)):
             exchange.respond(400, responses.error_body(error))
-        elif path == b"/" or (path.startswith(b"/?") and b"X-Amz-Signature=" in path):
+        elif path == b"/" or path.startswith(b"/?"):
             server.handle_operation(exchange)
         else:
             exchange.respond(404, refusals.METHOD_NOT_ALLOWED)
@@ -269,10 +268,10 @@ class HttpConnection(asyncio.Protocol):
             head_only = method == b"HEAD"
             if not self.server.serve_health(exchange, path, head_only=head_only):
                 exchange.respond(404, refusals.METHOD_NOT_ALLOWED, head_only=head_only)
-        elif method == b"OPTIONS" and headers.ORIGIN in head:
+        elif method == b"OPTIONS" and (headers.ORIGIN in head or path == b"*"):
             exchange.respond(200, b"")
         else:
-            exchange.respond(405, refusals.METHOD_NOT_ALLOWED)
+            exchange.respond(405, refusals.METHOD_NOT_ALLOWED, headers=b"Allow: GET, HEAD, POST\r\n")
 
     def flush(self) -> None:
         """Write all responses that are ready at the front of the queue, in a single write."""

@@ -16,6 +16,7 @@ import orjson
 
 from access.callers import Caller
 from runtime.clock import SystemClock
+from runtime.wsgi import UnreadableBody, read_body
 from server.admin import guard, limits, routes
 from server.admin.dax import DaxBridge
 from server.admin.keys import KeysBridge
@@ -298,16 +299,10 @@ def _require_method(method: str, wanted: str) -> None:
 
 
 def _body(environ: Environ) -> bytes:
-    """Read the request's body. Raises Refusal if its length is invalid or over the limit."""
     try:
-        length = int(environ.get("CONTENT_LENGTH") or 0)
-    except ValueError:
-        length = -1
-    if not 0 <= length <= limits.BODY_BYTES_MAX:
-        text = f"invalid Content-Length; the request body must be at most {limits.BODY_BYTES_MAX} bytes"
-        raise Refusal(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, text)
-    body: bytes = environ["wsgi.input"].read(length)
-    return body
+        return read_body(environ, limits.BODY_BYTES_MAX)
+    except UnreadableBody as error:
+        raise Refusal(*error.args) from error
 
 
 def _object(body: bytes) -> dict[str, Any]:

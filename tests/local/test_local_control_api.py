@@ -64,7 +64,9 @@ def api():
         ("POST", "/v1/reset", b"[]", JSON, 400),
         ("POST", "/v1/reset", b"[" * 100_000, JSON, 400),
         ("POST", "/v1/reset", None, JSON | {"Content-Length": str(BODY_BYTES_MAX + 1)}, 413),
-        ("POST", "/v1/reset", None, JSON | {"Transfer-Encoding": "chunked"}, 411),
+        ("POST", "/v1/reset", None, JSON | {"Content-Length": "some"}, 411),
+        ("POST", "/v1/reset", b"2\r\n{}0\r\n\r\n", JSON | {"Transfer-Encoding": "chunked"}, 400),
+        ("POST", "/v1/reset", None, JSON | {"Transfer-Encoding": "gzip"}, 501),
     ],
     ids=lambda value: str(value)[:24],
 )

@@ -47,6 +47,60 @@ def test_pipelined_requests_get_ordered_responses_however_they_are_split(
     assert peer.server.body_bytes_buffered == 0
 
 
+PLAIN = post(b"{}")
+CHUNKED_HEAD = post(b"", "Transfer-Encoding: chunked")
+FORMS = {
+    **{
+        f"target {target}": PLAIN.replace(b"POST / ", f"POST {target} ".encode())
+        for target in ("http://x/", "http://x", "HTTPS://x", "http://x?a=b", "http://user@x//", "/?")
+    },
+    "empty lines first": b"\r\n\r\n" + PLAIN,
+    "later minor version": PLAIN.replace(b"HTTP/1.1", b"HTTP/1.2"),
+    "no space before values": PLAIN.replace(b": ", b":"),
+    "whitespace around values": re.sub(rb": (.*)\r\n", rb":\t \1 \t\r\n", PLAIN),
+    "length with leading zeros": PLAIN.replace(b"Length: ", b"Length: " + b"0" * 30),
+    "empty and non-ASCII values": post(b"{}", "X-Empty:", "X-Name: Zoë"),
+    "offer to upgrade": post(b"{}", "Connection: Upgrade", "Upgrade: h2c"),
+    **{
+        f"coding {coding!r}": chunked(b"{}").replace(b"chunked", coding)
+        for coding in (b"Chunked", b"chunked\t", b", chunked", b"chunked,")
+    },
+    "chunk extensions": CHUNKED_HEAD + b'1;a=b;c="d;\\"e"\r\n{\r\n1 ; a = b\r\n}\r\n0;last\r\n\r\n',
+    "chunk sizes with leading zeros": CHUNKED_HEAD + b"0" * 30 + b"2\r\n{}\r\n000\r\n\r\n",
+    "trailers": CHUNKED_HEAD + b"2\r\n{}\r\n0\r\nX-Amz-Target: boom\r\nX-Empty:\r\n\r\n",
+}
+
+
+@pytest.mark.parametrize("name", FORMS)
+def test_every_form_of_request_that_http_requires_a_server_to_accept_is_served(name: str) -> None:
+    data = FORMS[name] * 2
+    for pieces in ([], [1] * len(data), [2] * len(data), [3] * len(data)):
+        peer = Peer()
+        peer.send(data, pieces)
+        assert [(status, body) for status, _, body in peer.responses()] == [(200, b"{}")] * 2
+        assert [(call.target, call.host) for call in peer.handler.calls] == [(b"echo", "x")] * 2
+        assert not peer.transport.closed
+
+
+def test_host_in_the_target_replaces_the_host_header(peer: Peer) -> None:
+    peer.send(PLAIN.replace(b"POST / ", b"POST http://[::1]:8000/ "))
+    assert [call.host for call in peer.handler.calls] == ["[::1]:8000"]
+
+
+@pytest.mark.parametrize(
+    ("data", "statuses"),
+    [
+        (b"OPTIONS * HTTP/1.1\r\nHost: x\r\n\r\n", [200]),
+        (post(b"{}", "Expect: , 100-Continue "), [100, 200]),
+        (post(b"{}", "Expect: 100-continue").replace(b"HTTP/1.1", b"HTTP/1.0"), [200]),
+    ],
+    ids=["asterisk target", "Expect as a list", "Expect in HTTP/1.0"],
+)
+def test_rare_requests_get_the_statuses_that_http_prescribes(peer: Peer, data: bytes, statuses: list[int]) -> None:
+    peer.send(data)
+    assert [status for status, _, _ in peer.responses()] == statuses
+
+
 def test_pipelined_responses_are_sent_together_in_request_order(peer: Peer) -> None:
     peer.handler.hold = True
     peer.send(post(b"1") + post(b"2") + post(b"3"))
@@ -118,6 +172,8 @@ def test_an_error_is_rendered_with_type_and_message(peer: Peer) -> None:
         ("PUT / HTTP/1.1", 405),
         ("DELETE / HTTP/1.1", 405),
         ("OPTIONS / HTTP/1.1", 405),
+        ("GET http://x/majority HTTP/1.1", 200),
+        ("POST http://x/other HTTP/1.1", 404),
     ],
 )
 def test_unknown_path_gets_404_and_unsupported_method_gets_405(peer: Peer, request_line: str, status: int) -> None:
@@ -169,8 +225,22 @@ def test_write_health_endpoint_reports_the_router_id_and_why_writes_would_fail(p
         b"POST / HTTP/1.1\r\nContent-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n",
         b"POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n",
         b"POST / HTTP/1.1\r\nHo st: x\r\n\r\n",
+        b"POST / HTTP/3.0\r\n\r\n",
+        # A proxy might find another end for each of these.
+        b"POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\nContent-Length: 1\r\n\r\n",
+        b"POST / HTTP/1.1\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\n",
+        b"POST / HTTP/1.1\r\nContent-Length: 1_0\r\n\r\n",
+        b"POST / HTTP/1.1\r\nContent-Length: \r\n\r\n",
+        b"POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\nTransfer-Encoding: identity\r\n\r\n",
+        b"POST / HTTP/1.1\r\nTransfer-Encoding: chunked, chunked\r\n\r\n",
+        b"POST / HTTP/1.1\r\nTransfer-Encoding : chunked\r\n\r\n",
+        b"POST / HTTP/1.1\r\nHost: x\n\nGET / HTTP/1.1\r\n\r\n",
+        *(
+            b"POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n" + body
+            for body in (b"1\na\r\n", b"1;a\rb\r\n", b"0x1\r\n", b" 1\r\n", b"1\r\nab\r\n", b"0\r\nGET / HTTP/1.1\r\n")
+        ),
     ],
-    ids=["no method", "TLS", "negative length", "two lengths", "bad chunk", "space in a header name"],
+    ids=lambda data: ascii(data[-36:]),
 )
 @pytest.mark.parametrize("before", [0, 2])
 def test_malformed_pipelined_request_gets_400_in_order_and_closes_the_connection(

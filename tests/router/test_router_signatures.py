@@ -172,6 +172,8 @@ def chunked(request: bytes) -> bytes:
 UPGRADE = b"\r\nConnection: Upgrade\r\nUpgrade: h2c\r\nContent-Length"
 FORMS = {
     "chunked": lambda: chunked(signed()),
+    "absolute target": lambda: signed().replace(b"POST / ", b"POST https://db.test "),
+    "spaces after the values": lambda: re.sub(rb"(: .*)\r\n", rb"\1 \t\r\n", signed()),
     "compressed": lambda: signed(body=gzip.compress(BODY), headers=GET_ITEM | {"Content-Encoding": "gzip"}),
     "offer to upgrade": lambda: signed().replace(b"\r\nContent-Length", UPGRADE),
     "spaces in a header": lambda: signed(headers=GET_ITEM | {"X-Note": "a   b"}),
