@@ -137,7 +137,7 @@ class Authenticator:
     def _refuse(self, exchange: Exchange, service: str, head_only: bool, error: DynamoError) -> None:
         self._server.counts.count_authentication_failure(error.code)
         if service == "sts":
-            # Form requests are treated as STS, but an old CloudWatch client should get the error that says to upgrade.
+            # Form requests are treated as STS, but an old CloudWatch client should learn why it is not served.
             error = cloudwatch.query_refusal(exchange.body) or error
         respond_with_error(exchange, service, error, head_only=head_only)
 

@@ -14,6 +14,7 @@ import cbor2
 import orjson
 
 from dynamo.errors import DynamoError, serialization
+from router.access.sts import action_of
 from router.http.exchange import Exchange
 from router.http.responses import CBOR_TYPE, JSON_TYPE
 from runtime.cbor import decode
@@ -22,6 +23,14 @@ SIGNING_NAME: Final = "monitoring"
 TARGET_PREFIX: Final = b"GraniteServiceVersion20100801."
 CBOR_PATH_PREFIX: Final = b"/service/GraniteServiceVersion20100801/operation/"
 NESTING_LEVELS_MAX: Final = 16
+# The operations that services.cloudwatch serves.
+OPERATIONS: Final = (
+    "ListMetrics",
+    "GetMetricStatistics",
+    "GetMetricData",
+    "DescribeInsightRules",
+    "GetInsightRuleReport",
+)
 _TIMESTAMP_TAG: Final = 1
 _QUERY_VERSION: Final = b"Version=2010-08-01"
 _QUERY_REFUSAL: Final = (
@@ -59,9 +68,18 @@ def is_cbor(exchange: Exchange) -> bool:
     return not exchange.target
 
 
+def unsupported(operation: str, code: str = "UnknownOperationException") -> DynamoError:
+    text = f"The CloudWatch operation {operation} is not supported by Trizone, which has only {', '.join(OPERATIONS)}"
+    return DynamoError(code, text)
+
+
 def query_refusal(form: bytes) -> DynamoError | None:
-    """Return an UnsupportedProtocol error if a form-encoded request is for CloudWatch."""
-    return DynamoError("UnsupportedProtocol", _QUERY_REFUSAL) if _QUERY_VERSION in form else None
+    """Return the error for a form-encoded request if it is for CloudWatch. It advises an upgrade only if that helps."""
+    if _QUERY_VERSION not in form:
+        return None
+    if (action := action_of(form)) and action not in OPERATIONS:
+        return unsupported(action, "InvalidAction")
+    return DynamoError("UnsupportedProtocol", _QUERY_REFUSAL)
 
 
 def _refuse_tag(_content: object, _is_immutable: bool) -> None:

@@ -54,9 +54,7 @@ class CloudWatchEndpoint(JsonEndpoint):
 
     async def serve(self, exchange: Exchange, operation: str) -> None:
         if operation not in HANDLERS:
-            supported = ", ".join(HANDLERS)
-            message = f"The CloudWatch operation {operation} is not supported by Trizone, which has only {supported}"
-            raise DynamoError("UnknownOperationException", message)
+            raise cloudwatch.unsupported(operation)
         is_cbor = cloudwatch.is_cbor(exchange)
         body = await self._offload(cloudwatch.json_of_cbor, exchange.body) if is_cbor else exchange.body
         response = await self.service.run(exchange.caller, exchange.region, operation, body)

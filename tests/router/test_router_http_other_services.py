@@ -9,6 +9,8 @@ import pytest
 from botocore.parsers import create_parser
 from http_peer import Peer, post
 
+from services.cloudwatch.endpoint import HANDLERS
+
 pytestmark = pytest.mark.unit
 
 FORM = b"Action=GetCallerIdentity&Version=2011-06-15"
@@ -69,3 +71,10 @@ def test_requests_for_other_aws_services_bypass_the_dynamodb_handler(target: str
     peer.server.rest = lambda exchange, method, path: (method, path) == (b"POST", b"/")
     peer.send(post(b"{}", target=target))
     assert len(peer.handler.calls) == (0 if is_offered else 1)
+
+
+@pytest.mark.parametrize("operation", ["PutMetricData", *HANDLERS])
+def test_old_cloudwatch_client_is_told_to_upgrade_only_if_its_operation_is_served(send_to_sts, operation: str) -> None:
+    message = send_to_sts(without_target(f"Action={operation}&Version=2010-08-01".encode()))["Error"]["Message"]
+    assert ("Upgrade" in message) == (operation in HANDLERS)
+    assert (f"{operation} is not supported by Trizone" in message) == (operation not in HANDLERS)
