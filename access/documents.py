@@ -8,10 +8,10 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from runtime.files import FILE_BYTES_MAX
 from topology.settings import yaml_lines
 from topology.settings.yaml_lines import Document, InvalidFile, Problem
 
-FILE_BYTES_MAX: Final = 1024 * 1024
 VALUES_MAX: Final = 100_000
 
 _QUOTED: Final = re.compile(r"""'[^']*'|"[^"]*\"""")

@@ -17,6 +17,7 @@ from typing import Final
 
 from deploy.kube.api import Api, ApiError
 from node.membership.home import removal_mark
+from runtime.files import read_limited
 from topology.settings.cluster import ClusterSettings, SettingsError, load_settings
 
 API_TIMEOUT_S: Final = 3.0
@@ -132,7 +133,7 @@ def command_for(arguments: Sequence[str]) -> list[str]:
     """The command to run in place of this process, if any. Exits with the reason on a failure."""
     options = _parser().parse_args(arguments)
     try:
-        pod = Pod(options.pod, options.config, load_settings(options.config.read_bytes(), str(options.config)))
+        pod = Pod(options.pod, options.config, load_settings(read_limited(options.config), str(options.config)))
         if options.action == "start":
             return start_command(pod)
         return stop_command(pod, ApiServer(options.api, options.account).replicas_of)

@@ -1,18 +1,33 @@
-"""Atomic replacement of small files, file extensions, and the free space on a disk."""
+"""Bounded reads and atomic replacement of small files, file extensions, and the free space on a disk."""
 
 from __future__ import annotations
 
+import errno
 import os
 from pathlib import Path
 
 from runtime.system.files import sync_file, sync_folder
 
 UNLIMITED_BYTES = 1 << 62
+# The limit for files that people write, such as settings, scenarios and policies.
+FILE_BYTES_MAX = 1 << 20
 
 
 def format_extension(path: Path) -> str:
     """Return the extension that names the format, ignoring compression: `.csv` for `stock.CSV.gz`."""
     return (path.with_suffix("") if path.suffix.lower() in (".gz", ".zst") else path).suffix.lower()
+
+
+def too_large(path: Path, bytes_max: int) -> OSError:
+    return OSError(errno.EFBIG, f"the file is larger than {bytes_max >> 20:,} MiB", str(path))
+
+
+def read_limited(path: Path, bytes_max: int = FILE_BYTES_MAX) -> bytes:
+    """Return the content of a file, pipe or device. Raises OSError, also if there is more than `bytes_max`."""
+    with path.open("rb") as file:
+        if len(data := file.read(bytes_max + 1)) > bytes_max:
+            raise too_large(path, bytes_max)
+    return data
 
 
 def write_atomically(path: Path, text: str, mode: int = 0o644) -> None:

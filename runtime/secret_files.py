@@ -9,7 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Protocol
 
-from runtime.files import write_atomically
+from runtime.files import read_limited, write_atomically
 
 
 class SecretFile(Protocol):
@@ -30,14 +30,15 @@ class SecretFile(Protocol):
 class DiskSecretFile:
     """A file that only its owner can read. Several processes may update it concurrently."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, *, is_limited: bool = True) -> None:
+        self._read = read_limited if is_limited else Path.read_bytes
         self.path = path
         self.name = str(path)
 
     def read(self) -> str | None:
         try:
             # Editors on Windows add a byte order mark.
-            return self.path.read_bytes().decode("utf-8-sig", "replace")
+            return self._read(self.path).decode("utf-8-sig", "replace")
         except FileNotFoundError:
             return None
 

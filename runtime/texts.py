@@ -11,7 +11,6 @@ import gzip
 import io
 import re
 from collections.abc import Iterator
-from pathlib import Path
 
 # Longer marks come first, because the little-endian mark of UTF-32 starts with that of UTF-16.
 _BYTE_ORDER_MARKS = (
@@ -56,11 +55,6 @@ def decode(data: bytes) -> str:
         before = error.object[: error.start].decode(encoding)
         line = len(re.findall(r"\r\n|\r|\n", before)) + 1
         raise TextDecodeError(line, undecoded_reason(encoding, error.object[error.start])) from error
-
-
-def read(path: Path) -> str:
-    """Return the text of a file. Raises TextDecodeError or OSError."""
-    return decode(path.read_bytes())
 
 
 def lines(file: io.BufferedReader | gzip.GzipFile, characters_max: int) -> Iterator[str]:

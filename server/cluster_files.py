@@ -6,6 +6,7 @@ import argparse
 from pathlib import Path
 
 from dynamo.arns import use_account
+from runtime.files import read_limited
 from server.node_file import add_node_options
 from topology.settings.account import qualified
 from topology.settings.cluster import ClusterSettings, load_settings
@@ -29,7 +30,7 @@ def load_cluster(config: Path) -> tuple[ClusterSettings, str]:
 
     Raises OSError, SettingsError and ValueError with messages for users.
     """
-    settings = load_settings(config.read_bytes(), config.name)
+    settings = load_settings(read_limited(config), config.name)
     cluster_id = (config.parent / CLUSTER_ID_FILE).read_text(encoding="utf-8").strip()
     if not cluster_id:
         raise ValueError(f"{config.parent / CLUSTER_ID_FILE} is empty")

@@ -16,12 +16,12 @@ from pathlib import Path
 from typing import Final
 
 from runtime.clock import SystemClock
+from runtime.files import read_limited
 from runtime.logs import get_logger
 from wire.tls_roles import ANY_HOST, SERVER_ROLES, describe_role, role_in
 
 log = get_logger()
 
-FILE_BYTES_MAX: Final = 1024 * 1024
 # Files that were refused may become usable without changing, for example when a certificate's validity begins.
 _RETRY_S: Final = 1.0
 _HANDSHAKE_ROUNDS: Final = 3
@@ -49,8 +49,7 @@ def utc_text(seconds: float) -> str:
 def read_file(path: Path, what: str) -> bytes:
     """Return the content of a PEM file. `what` describes the file in errors. Raises CertificateProblem."""
     try:
-        with path.open("rb") as file:
-            return file.read(FILE_BYTES_MAX)
+        return read_limited(path)
     except FileNotFoundError:
         raise CertificateProblem(f"the {what} {path} does not exist") from None
     except OSError as error:

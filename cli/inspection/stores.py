@@ -24,6 +24,7 @@ from node.storage.errors import StoreError
 from node.storage.linked_folder import lock_holder
 from node.storage.rocks import RocksView
 from replication.ports import StoreReader
+from runtime.files import read_limited
 from runtime.root_key import RootKeyUnavailable, open_root_key
 from topology.settings.cluster import ClusterSettings, SettingsError, load_settings
 from wire import catalog_pb2
@@ -53,7 +54,7 @@ def node_folders(data: Path) -> dict[str, Path]:
 
 def _configured(data: Path) -> ClusterSettings | None:
     try:
-        return load_settings((data / "cluster.yaml").read_bytes(), "cluster.yaml")
+        return load_settings(read_limited(data / "cluster.yaml"), "cluster.yaml")
     except OSError, SettingsError:
         return None
 

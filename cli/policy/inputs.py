@@ -11,11 +11,11 @@ import typer
 
 from access.accounts import user_principal
 from access.callers import Context, Need, Principal
-from access.documents import FILE_BYTES_MAX
 from access.keys import clock_keys, route_keys
 from access.policy import Kind, Policy, load_policy, warnings_of
 from cli.console import note
 from local.base.errors import usage_error
+from runtime.files import read_limited
 from topology.settings.yaml_lines import InvalidFile
 
 _TAG: Final = "aws:principaltag/"
@@ -29,8 +29,7 @@ ContextOption = Annotated[
 def read_file[Loaded](path: Path, load: Callable[[bytes, str], Loaded]) -> Loaded:
     """Load a policy file or an access file. Raises CommandError."""
     try:
-        with path.open("rb") as file:
-            return load(file.read(FILE_BYTES_MAX + 1), str(path))
+        return load(read_limited(path), str(path))
     except OSError as error:
         raise usage_error(f"cannot read {path}: {error.strerror}", "check the path and its permissions") from error
     except InvalidFile as error:

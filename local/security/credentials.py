@@ -16,6 +16,7 @@ from access.accounts import Accounts, load_accounts
 from access.signing import Credentials, sign
 from local.base.errors import EXIT_USAGE, CommandError, unknown_name
 from runtime.clock import SystemClock
+from runtime.files import read_limited
 from topology.settings.certificates import operator_certificates
 from topology.settings.cluster import ClusterSettings
 from topology.settings.yaml_lines import InvalidFile
@@ -38,7 +39,7 @@ def read_accounts(settings: ClusterSettings) -> Accounts:
     """The contents of the cluster's access file. Raises CommandError."""
     path = settings.security.access_file
     try:
-        return load_accounts(Path(path).read_bytes(), path)
+        return load_accounts(read_limited(Path(path)), path)
     except OSError as error:
         hint = "restore the file and its permissions, or correct security.access_file"
         raise CommandError(f"cannot read the access file {path}: {error.strerror}", hint=hint) from error

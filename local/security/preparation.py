@@ -19,7 +19,7 @@ from local.data_dir.folder import ClusterFolder
 from local.data_dir.member_record import local_nodes
 from local.security.credentials import read_accounts
 from local.settings.security import DEFAULT_PATHS, LINK_PATHS, changed_paths
-from runtime.files import write_atomically
+from runtime.files import read_limited, write_atomically
 from topology.settings.certificates import certificates_of, operator_certificates
 from topology.settings.cluster import ClusterSettings
 from topology.settings.security import PrivateLink, SecuritySettings
@@ -112,7 +112,7 @@ def policy_warnings(settings: ClusterSettings) -> list[str]:
             policies += read_accounts(settings).policies
     for path in filter(None, (link.policy_file for link in settings.private_links)):
         with suppress(OSError, InvalidFile):
-            policies.append(load_policy(Path(path).read_bytes(), "endpoint", path))
+            policies.append(load_policy(read_limited(Path(path)), "endpoint", path))
     return warnings_of(policies)
 
 
@@ -122,7 +122,7 @@ def require_link_files(link: PrivateLink) -> None:
         if not (path := getattr(link, key)):
             continue
         try:
-            data = Path(path).read_bytes()
+            data = read_limited(Path(path))
             if key == "policy_file":
                 load_policy(data, "endpoint", path)
         except OSError as error:

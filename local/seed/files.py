@@ -169,11 +169,15 @@ def yaml_records(file: SeedFile, tolerates: Tolerates | None = None) -> list[Nod
 
 
 def yaml_document(file: SeedFile, tolerates: Tolerates | None = None) -> Node:
+    return yaml_node(whole_content(file, "a YAML file"), str(file), tolerates)
+
+
+def whole_content(file: SeedFile, what: str) -> bytes:
     with opened(file) as content:
         data = content.read(YAML_BYTES_MAX + 1)
     if len(data) > YAML_BYTES_MAX:
-        raise refusal(str(file), f"a YAML file can have at most {YAML_BYTES_MAX >> 20} MiB")
-    return yaml_node(data, str(file), tolerates)
+        raise refusal(str(file), f"{what} can have at most {YAML_BYTES_MAX >> 20} MiB")
+    return data
 
 
 def json_records(file: SeedFile, tolerates: Tolerates | None = None) -> Generator[Node]:

@@ -13,7 +13,7 @@ from typing import Final
 
 from local.base.errors import CommandError
 from local.seed.dotenv import parse_dotenv
-from local.seed.files import FILES_MAX, SCRIPT_ENDINGS, YAML_BYTES_MAX, SeedFile, opened, yaml_document
+from local.seed.files import FILES_MAX, SCRIPT_ENDINGS, YAML_BYTES_MAX, SeedFile, opened, whole_content, yaml_document
 from local.seed.inputs import Inputs
 from local.seed.intrinsics import Unresolved, unresolved
 from local.seed.nodes import Node, recast
@@ -31,9 +31,16 @@ class WithoutTables(Unresolved):
     """Raised for a referenced file that cannot be read as data, but whose text mentions no table."""
 
 
-def _text_of(path: Path) -> str:
+def _start_of(path: Path) -> str:
     with opened(SeedFile(path)) as content:
-        data = content.read(YAML_BYTES_MAX)
+        return _decoded(content.read(YAML_BYTES_MAX))
+
+
+def _text_of(path: Path) -> str:
+    return _decoded(whole_content(SeedFile(path), "a file of variables"))
+
+
+def _decoded(data: bytes) -> str:
     encoding, mark_bytes = encoding_of(data)
     return data[mark_bytes:].decode(encoding, "replace")
 
@@ -41,7 +48,7 @@ def _text_of(path: Path) -> str:
 def mentions_service(path: Path) -> bool:
     """Guess, without parsing, whether a file is a Serverless Framework service. Raises CommandError."""
     has_fitting_name = path.suffix.lower() in (".yml", ".yaml") or path.name.lower() == "serverless.json"
-    return has_fitting_name and bool(_SERVICE.search(_text_of(path)))
+    return has_fitting_name and bool(_SERVICE.search(_start_of(path)))
 
 
 def scan_service(service: Path, inputs: Inputs) -> dict[Path, bool]:
@@ -55,7 +62,7 @@ def scan_service(service: Path, inputs: Inputs) -> dict[Path, bool]:
     pending = [service]
     while pending and len(found) <= FILES_MAX:
         with suppress(CommandError):
-            text = _text_of(pending.pop())
+            text = _start_of(pending.pop())
             inputs.declare(_PARAMETER.findall(text))
             for name in sorted(set(_FILE.findall(text)) - seen):
                 seen.add(name)
@@ -112,7 +119,7 @@ class ReferencedFiles:
         return self._documents[path]
 
     def _classified(self, error: CommandError, name: str) -> CommandError:
-        if not self.exists(name) or mentions_table(_text_of(self._path(name))):
+        if not self.exists(name) or mentions_table(_start_of(self._path(name))):
             return error
         return recast(error, WithoutTables)
 

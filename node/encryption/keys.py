@@ -79,7 +79,7 @@ class StoreKeys:
 
 
 def keys_in(folder: Path, root_key: RootKey) -> StoreKeys:
-    return StoreKeys(DiskSecretFile(folder / FILE_NAME), root_key)
+    return StoreKeys(DiskSecretFile(folder / FILE_NAME, is_limited=False), root_key)
 
 
 def check_store_keys(folder: Path, root_key: RootKey) -> None:

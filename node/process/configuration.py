@@ -21,6 +21,7 @@ from replication.group import ReplicationSettings
 from replication.transport.grpc import QUEUED_BYTES_MAX
 from runtime import logs
 from runtime.fault_token import MissingFaultToken, read_token
+from runtime.files import read_limited
 from runtime.system.machine import boot_id
 from runtime.system.memory import process_memory_bytes
 from topology.base.addresses import join_address, split_address
@@ -148,7 +149,7 @@ def read_options(arguments: list[str]) -> StartOptions:
 def _start_options(options: argparse.Namespace) -> StartOptions:
     settings, cluster_id, fault_token = None, "", ""
     if options.config is not None:
-        settings = load_settings(options.config.read_bytes(), str(options.config))
+        settings = load_settings(read_limited(options.config), str(options.config))
         founder = settings.node(options.id) if options.data is None else None
         cluster_id = qualified((options.config.parent / "cluster-id").read_text().strip(), settings.account_id)
         fault_token = read_token(options.config.parent) if settings.fault_injection.enabled else ""

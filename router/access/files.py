@@ -11,9 +11,9 @@ from pathlib import Path
 from typing import Final
 
 from access.accounts import Accounts, load_accounts
-from access.documents import FILE_BYTES_MAX
 from access.policy import Policy, load_policy, warnings_of
 from router.access.policy_warnings import log_policy_warning
+from runtime.files import read_limited
 from runtime.logs import get_logger
 from topology.settings.security import PrivateLink
 from topology.settings.yaml_lines import InvalidFile
@@ -41,11 +41,9 @@ class WatchedFile[T]:
     def _read(self) -> bytes | str:
         """Return the file's content as bytes, or an error message as a string."""
         try:
-            with self.path.open("rb") as file:
-                content = file.read(FILE_BYTES_MAX + 1)
+            return read_limited(self.path)
         except OSError as error:
             return f"cannot read {self.path}: {error.strerror}"
-        return content if len(content) <= FILE_BYTES_MAX else f"{self.path} is larger than {FILE_BYTES_MAX} bytes"
 
     def _parsed(self, content: bytes | str) -> T:
         if isinstance(content, str):

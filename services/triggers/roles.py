@@ -7,6 +7,7 @@ from pathlib import Path
 
 from access.accounts import Accounts, load_accounts
 from access.sessions import role_credentials
+from runtime.files import read_limited
 from topology.settings.yaml_lines import InvalidFile
 
 
@@ -21,7 +22,7 @@ class FunctionRole:
         """Return environment variables with new credentials. Blocks. Raises LookupError with the reason."""
         # Like a router, keep using the last valid version of the file.
         with suppress(OSError, InvalidFile):
-            self._accounts = load_accounts(self.access_file.read_bytes(), str(self.access_file))
+            self._accounts = load_accounts(read_limited(self.access_file), str(self.access_file))
         if self._accounts is None:
             raise LookupError(f"the access file {self.access_file} is unreadable or invalid")
         if self._role not in self._accounts.roles:

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TextIO
 
 from runtime import texts
+from runtime.files import read_limited
 from runtime.spelling import expected_one_of
 from simulation.raft.grammar import InvalidScenario, ScenarioError
 from simulation.raft.player import Player
@@ -40,13 +41,7 @@ def find(name: str) -> Path:
 def read(path: Path) -> str:
     """Return the text of a scenario. Raises ScenarioError."""
     try:
-        with path.open("rb") as file:
-            data = file.read(FILE_BYTES_MAX + 1)
-        if len(data) > FILE_BYTES_MAX:
-            raise ScenarioError(
-                f"the file is larger than {FILE_BYTES_MAX >> 20} MiB", "split it into several scenarios"
-            )
-        return texts.decode(data)
+        return texts.decode(read_limited(path, FILE_BYTES_MAX))
     except OSError as error:
         raise ScenarioError(error.strerror or str(error), _USAGE) from error
     except texts.TextDecodeError as error:

@@ -23,6 +23,7 @@ from typing import IO, Any, cast
 import orjson
 
 from runtime import texts
+from runtime.files import too_large
 from testbed.histories.records import Action, Call
 
 FORMAT = 1
@@ -30,6 +31,8 @@ FORMAT_KEY = "trizone_history"
 BUFFERED_CALLS_MAX = 1000
 # Longer lines are rejected, so that reading the wrong kind of file cannot exhaust memory.
 LINE_CHARACTERS_MAX = 16 << 20
+# After decompression. This is about 25 million calls, which are checked in memory.
+HISTORY_BYTES_MAX = 4 << 30
 _GZIP_MAGIC = b"\x1f\x8b"
 
 _ACTIONS = {action.value: action for action in Action}
@@ -130,19 +133,23 @@ def load(path: Path) -> History:
 
 
 @contextmanager
-def numbered_lines(path: Path) -> Iterator[Iterator[tuple[int, str]]]:
+def numbered_lines(path: Path, bytes_max: int = HISTORY_BYTES_MAX) -> Iterator[Iterator[tuple[int, str]]]:
     """Open a file, gzipped or not and in any supported encoding, as numbered lines. Raises HistoryError or OSError."""
 
     def read(file: io.BufferedReader | gzip.GzipFile) -> Iterator[tuple[int, str]]:
-        number = 0
+        number = size = 0
         try:
             for number, line in enumerate(texts.lines(file, LINE_CHARACTERS_MAX), 1):
+                if (size := size + len(line)) > bytes_max:
+                    raise too_large(path, bytes_max)
                 yield number, line
         except texts.TextDecodeError as error:
             raise HistoryError(f"{path}, {error}") from error
         except (EOFError, gzip.BadGzipFile, zlib.error) as error:
             raise HistoryError(f"{path}, after line {number}: the compressed data is damaged: {error}") from error
 
+    if path.stat().st_size > bytes_max:
+        raise too_large(path, bytes_max)
     with _open_decompressed(path) as file:
         yield read(file)
 

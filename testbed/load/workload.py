@@ -10,6 +10,7 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field, ValidationError
 
+from runtime.files import read_limited
 from topology.settings.error_messages import model_error_reason
 from topology.settings.values import Section
 from topology.settings.yaml_lines import Document, InvalidFile, Problem, parse
@@ -156,7 +157,7 @@ def _relations(document: Document, workload: Workload) -> list[Problem]:
 
 def load_file(path: Path) -> Workload:
     """Read and validate a workload file. Raises WorkloadError or OSError."""
-    return load(path.read_bytes(), str(path))
+    return load(read_limited(path), str(path))
 
 
 def names() -> list[str]:

@@ -11,6 +11,9 @@ from typing import Protocol
 from pydantic import TypeAdapter, ValidationError
 
 from runtime import texts
+from runtime.files import read_limited
+
+RESULT_BYTES_MAX = 256 << 20
 
 
 class ResultUnreadable(ValueError):
@@ -28,7 +31,7 @@ def read_result[Result: Versioned](path: Path, adapter: TypeAdapter[Result], sou
     `source` names the kind of run in error messages, such as "a load test".
     """
     try:
-        result = adapter.validate_json(texts.read(path))
+        result = adapter.validate_json(texts.decode(read_limited(path, RESULT_BYTES_MAX)))
     except texts.TextDecodeError as error:
         raise ResultUnreadable(f"{path} is not the result of {source}: {error}") from error
     except ValidationError as error:

@@ -4,6 +4,7 @@ import json
 
 import pytest
 from pytest_trizone.uploads import uploads_of
+from refusals import refusal
 
 from dynamo.records import record_json
 from local.base.errors import CommandError
@@ -179,3 +180,8 @@ def test_duplicate_item_error_suggests_selecting_a_single_seed_category(tmp_path
     with pytest.raises(CommandError, match="duplicate key") as caught:
         read_seed([service(tmp_path, SOURCES, "dev", files)], environment={})
     assert "seed=NAME" in caught.value.hint
+
+
+def test_oversized_dotenv_file_is_refused_instead_of_being_cut_short(tmp_path):
+    path = service(tmp_path, V3 + DOTENV, "${env:A, 'none'}", {".env": "#" * (1 << 20) + "\nA=a"})
+    assert "a file of variables can have at most 1 MiB" in refusal(check, path, "a").usage_message

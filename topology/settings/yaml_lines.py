@@ -115,7 +115,7 @@ def parse(
     try:
         text = texts.decode(source) if isinstance(source, bytes) else source
         # Compose the node graph, because safe_load would discard the line numbers. SafeLoader still types the scalars.
-        loader = _Loader(text)
+        loader = _Loader(text, values_max)
         try:
             root = loader.get_single_node()
             if root is not None:
@@ -156,6 +156,11 @@ def _join_surrogates(text: str) -> str:
 class _Loader(yaml.SafeLoader):
     """A SafeLoader that follows YAML more closely than PyYAML does, for example by allowing tabs between values."""
 
+    def __init__(self, text: str, values_max: int) -> None:
+        super().__init__(text)
+        self._values_max = values_max
+        self._values = 0
+
     def fetch_more_tokens(self) -> None:
         try:
             super().fetch_more_tokens()
@@ -166,9 +171,15 @@ class _Loader(yaml.SafeLoader):
             ) from None
 
     def compose_node(self, parent: yaml.Node | None, index: yaml.Node | int | None) -> yaml.Node:
+        event = self.peek_event()  # type: ignore[no-untyped-call]
+        # PyYAML is slow, so stop at the limit instead of parsing the rest. Keys have no index.
+        self._values += index is not None
+        if self._values > self._values_max:
+            problem = f"the file has more than {self._values_max:,} values"
+            raise yaml.MarkedYAMLError(problem=problem, problem_mark=event.start_mark)
         # YAML allows an anchor to be defined again, but PyYAML does not.
         if not self.check_event(yaml.AliasEvent):
-            self.anchors.pop(self.peek_event().anchor, None)  # type: ignore[no-untyped-call]
+            self.anchors.pop(event.anchor, None)
         return super().compose_node(parent, index)
 
     def scan_to_next_token(self) -> None:
