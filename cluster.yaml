@@ -206,11 +206,14 @@ capacity:
 dynamodb_local:
   # shared_db: false                # true: all regions see the same tables, which are in us-east-1
   # reject_ping: false              # true: respond to GET / with status 400 instead of 200
+  # accept_empty_parameters: false  # true: accept `Parameters: []` in ExecuteStatement, which DynamoDB rejects
 
 # Allows `trizone fault` and chaos runs to inject faults into nodes (docs/chaos/breaking.md). Never enable it on a
 # cluster that holds important data.
 fault_injection:
   enabled: false
+  # read_error_rate: 0              # share of item reads that are throttled until `trizone fault clear`, from 0 to 1
+  # write_error_rate: 0             # the same for item writes
 
 logging:
   level: info # debug, info, warning, error

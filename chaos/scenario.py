@@ -23,6 +23,7 @@ from chaos.rehearsal import StartingCluster, impossible_faults
 from chaos.targets.local import ROUTERS
 from chaos.targets.roster import members_of
 from local.settings.region_layout import REGIONS_MAX
+from runtime.files import read_limited
 from services.interception.rules import Rule
 from testbed.harness.settings import settings_text
 from topology.settings.cluster import ClusterSettings, MembershipSettings, SettingsError, load_settings
@@ -242,7 +243,7 @@ class Scenario(Section):
     @property
     def injected_errors(self) -> frozenset[str]:
         """The error codes with which the scenario's own faults refuse the requests of its own clients."""
-        own = [rule for rule in self.request_rules if (rule.table or TABLE).startswith(TABLE)]
+        own = [rule for rule in self.request_rules if any(name.startswith(TABLE) for name in rule.table or [TABLE])]
         rules = [rule for rule in own if rule.kind in ("error", "conflict")]
         return frozenset(rule.error if rule.kind == "error" else "TransactionConflictException" for rule in rules)
 
@@ -295,7 +296,7 @@ def load(text: str | bytes, source: str, cluster: StartingCluster | None = None)
 
 def load_file(path: Path, cluster: StartingCluster | None = None) -> Scenario:
     """Read a scenario file. Raises ScenarioError or OSError."""
-    return load(path.read_bytes(), str(path), cluster)
+    return load(read_limited(path), str(path), cluster)
 
 
 def names() -> list[str]:
@@ -390,9 +391,9 @@ def _requests(document: Document, scenario: Scenario) -> list[Problem]:
     """Find the faults for requests that could not work, or that a workload would mistake for a defect."""
     workload, reasons = scenario.workload, []
     for rule in scenario.request_rules:
-        if workload.regions and rule.region not in (None, *workload.regions.names[:1]):
+        if workload.regions and not set(rule.region) <= set(workload.regions.names[:1]):
             reasons.append("faults for requests apply only to the first region")
-        if workload.tables and rule.table is None:
+        if workload.tables and not rule.table:
             reasons.append("the `tables` workload would miss its time limit; select other requests with `table`")
         if workload.backups and rule.error == "ResourceNotFoundException":
             reasons.append(f"the `backups` workload takes {rule.error} to mean that a table was deleted")

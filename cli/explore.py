@@ -34,7 +34,7 @@ from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError, unknown_cho
 from local.explore.running import QuietCommand, Session, run_of, set_up_problem
 from local.explore.search import DEFAULT_KINDS, OutOfTime, Search, Sweep
 from local.explore.suites import JavaScriptSuite
-from local.start.options import FREE_PORT, StartOptions
+from local.start.options import FREE_PORT, StartOptions, joined_regions
 from local.temporary.command import require_program
 from runtime.clock import SystemClock
 from runtime.logs import LossyFile
@@ -87,7 +87,7 @@ def explore(
     options = StartOptions(
         config=config,
         http_port=http_port,
-        regions=regions,
+        regions=joined_regions(regions),
         secure=secure or None,
         partitions=partitions,
         account_id=account_id,

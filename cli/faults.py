@@ -1,7 +1,7 @@
 """`trizone fault`: inject, list and heal faults in a running cluster.
 
-Invariants: every fault except a kill expires automatically (`--for`). A link is cut at both ends, so a restarted node
-stays cut off. If a request to one node fails, the error is printed and the other nodes still get theirs.
+Invariants: every fault in a node expires automatically (`--for`), except a kill. A link is cut at both ends, so a
+restarted node stays cut off. If a request to one node fails, the error is printed and the other nodes still get theirs.
 """
 
 from __future__ import annotations
@@ -148,9 +148,11 @@ def _add_command(kind: Fault) -> None:
         with _usage_errors():
             if one_way and given["direction"] == "in":
                 raise InvalidFault("--one-way contradicts --direction in")
+            if sides := given.get("only"):
+                given["only"] = sides[0] if len(set(sides)) == 1 else "all"
             values = kind.checked(given | {"direction": "out"} if one_way else given)
             if kind.victims == "requests":
-                _add_request_rule(ClusterFolder(data), values)
+                _add_request_rule(ClusterFolder(data), values, given["region"] or ())
             else:
                 _inject(ClusterFolder(data), kind, values)
 
@@ -167,15 +169,20 @@ def _add_command(kind: Fault) -> None:
 
 def _declaration(kind: Fault, parameter: Parameter) -> inspect.Parameter:
     """Declare a parameter for typer. The victims and the kind of a request fault are positional."""
-    name, text = parameter.name, parameter.description
+    name, text, value_type, default = parameter.name, parameter.description, parameter.annotation, parameter.default
+    metavar = None
+    if parameter.is_repeatable or name == "only":
+        metavar = "|".join(parameter.choices) or "NAME"
+        text, value_type, default = f"{text} Can be repeated.", list[value_type] | None, None  # type: ignore[valid-type]
     if name in ("victim", "to", "kind"):
         text += f" It is {parameter.expected}." if parameter.choices else ""
         complete = {"links": _complete_end, "requests": None}.get(kind.victims, complete_node)
         info = typer.Argument(metavar=name.upper(), help=text, autocompletion=complete)
     else:
-        info = typer.Option(f"--{name.replace('_', '-')}", min=parameter.minimum, max=parameter.maximum, help=text)
-    annotation = Annotated[str if name == "kind" else parameter.annotation, info]  # type: ignore[valid-type]
-    default = inspect.Parameter.empty if parameter.is_required else parameter.default
+        flag = f"--{name.replace('_', '-')}"
+        info = typer.Option(flag, min=parameter.minimum, max=parameter.maximum, metavar=metavar, help=text)
+    annotation = Annotated[str if name == "kind" else value_type, info]  # type: ignore[valid-type]
+    default = inspect.Parameter.empty if parameter.is_required else default
     return _keyword("seconds" if name == "for" else name, annotation=annotation, default=default)
 
 
@@ -187,12 +194,12 @@ for _kind in FAULTS:
     _add_command(_kind)
 
 
-def _add_request_rule(folder: ClusterFolder, values: Arguments) -> None:
+def _add_request_rule(folder: ClusterFolder, values: Arguments, regions: Sequence[str]) -> None:
     with closing(RequestFaults(folder)) as faults:
         rule_id = faults.add(request_rule(values))
     rules = {router: response["rules"] for router, response in faults.added.items()}
     for one in (one for one in request_faults(rules) if one.id == rule_id):
-        say(_in_region(values["region"] if values["region"] in folder.regions() else "", one.line))
+        say(_in_region(", ".join(regions) if folder.regions() else "", one.line))
     say(f"clear it with: {folder.command('fault clear')}")
 
 

@@ -37,7 +37,9 @@ _KINDS = ("reads", "writes")
 
 def keys(
     table: Annotated[str, typer.Argument(help="Table name.")],
-    index: Annotated[str | None, typer.Option(metavar="NAME", help="Show only this global index.")] = None,
+    indexes: Annotated[
+        list[str] | None, typer.Option("--index", metavar="NAME", help="Show only this global index. Can be repeated.")
+    ] = None,
     since: Annotated[
         str, typer.Option(metavar="DURATION", help="How far to look back, such as 30s, 15m or 2h.")
     ] = "15m",
@@ -53,6 +55,8 @@ def keys(
     Example: trizone keys Orders
     Example: trizone keys Orders --index ByStatus --since 1h --top 20
     """
+    # Routers of older versions accept only one index.
+    index = indexes[0] if indexes and len(indexes) == 1 else indexes
     request = {"table": table, "index": index, "since_s": _seconds(since), "top": top}
     folder = ClusterFolder(data)
     if regions := folder.regions():

@@ -73,3 +73,8 @@ def value_or_setting(given_ms: int | None, *, is_setting: bool, example: str = "
             exit_code=EXIT_USAGE,
         )
     return given_ms
+
+
+def names_in(values: list[str] | None) -> list[str]:
+    """Return the names in all values of a repeatable option, each of which may be a comma-separated list."""
+    return [name.strip() for value in values or () for name in value.split(",") if name.strip()]

@@ -25,7 +25,7 @@ from local.control.access import Login, control_address
 from local.control.listening import listen
 from local.control.serving import log, reply_to, serve
 from local.security.credentials import ca_file_of
-from local.start.options import FREE_PORT, StartOptions
+from local.start.options import FREE_PORT, StartOptions, joined_regions
 from local.temporary.cluster import temporary_cluster
 
 
@@ -48,7 +48,7 @@ def owned_cluster(
     options = StartOptions(
         config=config,
         http_port=FREE_PORT,
-        regions=regions,
+        regions=joined_regions(regions),
         fault_injection=True,
         secure=secure or None,
         dax=dax or None,

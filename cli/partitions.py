@@ -11,7 +11,7 @@ import typer
 from cli.completion import complete_node_list, complete_partition
 from cli.console import note, say
 from cli.members.waiting import POLL_S, until_complete
-from cli.options import DataOption, JsonOption
+from cli.options import DataOption, JsonOption, names_in
 from cli.region_option import RegionOption, region_in
 from local.base.errors import EXIT_USAGE, CommandError, InterruptedByUser, unknown_name
 from local.base.invocation import TRIZONE
@@ -39,10 +39,11 @@ def move(
         ),
     ],
     to: Annotated[
-        str,
+        list[str],
         typer.Option(
             "--to",
-            help="Three comma-separated target nodes, each in a different AZ.",
+            metavar="NODES",
+            help="Three comma-separated target nodes, each in a different AZ. Can be repeated.",
             autocompletion=complete_node_list,
         ),
     ],
@@ -54,7 +55,7 @@ def move(
 
     Example: trizone partition move 3 --to n1,n2,n4
     """
-    target = [name.strip() for name in to.split(",") if name.strip()]
+    target = names_in(to)
     folder = ClusterFolder(data)
     with operator_for(folder) as operator:
         operator.move(number, target)

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from dataclasses import asdict
 from typing import Any, Final
 
+from rich.console import Group
 from rich.live import Live
 from rich.markup import escape
 from rich.table import Table
@@ -62,10 +63,10 @@ def log_table(view: dict[str, Any]) -> Table:
     return table
 
 
-def watch(folder: ClusterFolder, partition: int | None, *, as_json: bool) -> None:
-    """Print Raft events until interrupted. On a terminal, the logs of `partition` stay in view below them."""
+def watch(folder: ClusterFolder, partitions: Sequence[int], *, as_json: bool) -> None:
+    """Print Raft events until interrupted. On a terminal, the logs of `partitions` stay in view below them."""
     settings = folder.settings()
-    history = RaftHistory(() if partition is None else (partition,), events_max=500)
+    history = RaftHistory(partitions, events_max=500)
     printed: set[tuple[float, int, str]] | None = None
     silent: set[str] = set()
     with (
@@ -75,10 +76,9 @@ def watch(folder: ClusterFolder, partition: int | None, *, as_json: bool) -> Non
         while True:
             probe.query_members(RESPONSE_TIMEOUT_S)
             replies = probe.query_raft(history, RESPONSE_TIMEOUT_S)
-            if partition is not None:
-                view = partition_view(partition, members_of(probe.layout, partition), replies, ())
-                if not as_json:
-                    live.update(log_table(view), refresh=True)
+            views = [partition_view(number, members_of(probe.layout, number), replies, ()) for number in partitions]
+            if views and not as_json:
+                live.update(Group(*map(log_table, views)), refresh=True)
             before, silent = silent, {node for node, reply in replies.items() if isinstance(reply, str)}
             for node in sorted((before ^ silent) & replies.keys()):
                 state = f"is not responding: {replies[node]}" if node in silent else "is responding again"

@@ -22,7 +22,9 @@ POLL_MS: Final = 200
 def requests(
     follow: Annotated[bool, typer.Option("--follow", "-f", help="Keep printing new requests until Ctrl-C.")] = False,
     last: Annotated[int, typer.Option(min=0, metavar="N", help="Number of past requests to print.")] = 50,
-    table: Annotated[str | None, typer.Option(metavar="NAME", help="Print only requests for this table.")] = None,
+    table: Annotated[
+        list[str] | None, typer.Option(metavar="NAME", help="Print only requests for this table. Can be repeated.")
+    ] = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print each request as a line of JSON.")] = False,
     data: DataOption = DEFAULT_FOLDER,
 ) -> None:
@@ -49,8 +51,8 @@ def requests(
             _print(_of_table(page["requests"], table), as_json=as_json, names_router=len(page["cursor"]) > 1)
 
 
-def _of_table(entries: list[Json], table: str | None) -> list[Json]:
-    return [entry for entry in entries if table is None or table in entry["tables"]]
+def _of_table(entries: list[Json], tables: list[str] | None) -> list[Json]:
+    return [entry for entry in entries if tables is None or any(name in entry["tables"] for name in tables)]
 
 
 def _print(entries: list[Json], *, as_json: bool, names_router: bool) -> None:

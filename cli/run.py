@@ -18,6 +18,7 @@ from cli.start_options import (
     DurabilityOption,
     OtherServicesOption,
     PartitionsOption,
+    ReadErrorRateOption,
     RegionsOption,
     SeedOption,
     SeedParameterOption,
@@ -25,10 +26,11 @@ from cli.start_options import (
     TemporaryDaxOption,
     TemporaryPortOption,
     TemporarySecureOption,
+    WriteErrorRateOption,
 )
 from local.control.access import control_variables
 from local.control.listening import control_process, listen
-from local.start.options import FREE_PORT, StartOptions
+from local.start.options import FREE_PORT, StartOptions, joined_regions
 from local.start.running import Running
 from local.temporary.cluster import temporary_cluster
 from local.temporary.command import require_program, run_command
@@ -47,6 +49,8 @@ def run(
     partitions: PartitionsOption = None,
     durability: DurabilityOption = None,
     account_id: AccountOption = None,
+    read_error_rate: ReadErrorRateOption = None,
+    write_error_rate: WriteErrorRateOption = None,
     regions: RegionsOption = None,
     secure: TemporarySecureOption = False,
     dax: TemporaryDaxOption = False,
@@ -73,7 +77,9 @@ def run(
     options = StartOptions(
         config=config,
         http_port=http_port,
-        regions=regions,
+        regions=joined_regions(regions),
+        read_error_rate=read_error_rate,
+        write_error_rate=write_error_rate,
         secure=secure or None,
         dax=dax or None,
         partitions=partitions,

@@ -44,7 +44,14 @@ ControlPortOption = Annotated[
     ),
 ]
 RegionsOption = Annotated[
-    str | None, typer.Option("--regions", metavar="A,B", help="Regions to start, each as a connected cluster.")
+    list[str] | None,
+    typer.Option("--regions", metavar="A,B", help="Regions to start, each as a connected cluster. Can be repeated."),
+]
+ReadErrorRateOption = Annotated[
+    float | None, typer.Option(min=0, max=1, help="Throttle this share of item reads, until `trizone fault clear`.")
+]
+WriteErrorRateOption = Annotated[
+    float | None, typer.Option(min=0, max=1, help="Throttle this share of item writes, until `trizone fault clear`.")
 ]
 SeedOption = Annotated[
     list[Path] | None,

@@ -92,9 +92,15 @@ def status(
     data: DataOption = DEFAULT_FOLDER,
     as_json: JsonOption = False,
     watch: Annotated[bool, typer.Option("--watch", help="Keep printing Raft events until Ctrl-C.")] = False,
-    partition: Annotated[
-        int | None,
-        typer.Option(min=0, help="With --watch: follow one partition and its logs.", autocompletion=complete_partition),
+    partitions: Annotated[
+        list[int] | None,
+        typer.Option(
+            "--partition",
+            min=0,
+            metavar="N",
+            help="With --watch: follow this partition and its logs. Can be repeated.",
+            autocompletion=complete_partition,
+        ),
     ] = None,
 ) -> None:
     """Show the status of all nodes, routers, cache nodes, partitions and replicas.
@@ -115,11 +121,11 @@ def status(
     root = ClusterFolder(data)
     if watch:
         root.require_one_cluster()
-        if partition is None and not as_json:
+        if not partitions and not as_json:
             _report(root, as_json=False)
-        raft.watch(root, partition, as_json=as_json)
-    elif partition is not None:
-        hint = f"to see the partition once, run: {TRIZONE} inspect raft {partition}{root.option}"
+        raft.watch(root, tuple(dict.fromkeys(partitions or ())), as_json=as_json)
+    elif partitions:
+        hint = f"to see the partition once, run: {TRIZONE} inspect raft {partitions[0]}{root.option}"
         raise usage_error("--partition requires --watch", hint)
     elif not _report(root, as_json=as_json):
         raise typer.Exit(EXIT_FAILED)

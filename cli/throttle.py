@@ -29,11 +29,19 @@ def throttle(
         typer.Option(metavar="UNITS", help="Turn throttling on, with this many read units and write units left."),
     ] = None,
     frozen: Annotated[bool, typer.Option("--frozen", help="Never refill the units of --left.")] = False,
-    index: Annotated[
-        str | None, typer.Option(metavar="NAME", help="Apply --left to this global index instead of the table.")
+    indexes: Annotated[
+        list[str] | None,
+        typer.Option("--index", metavar="NAME", help="Apply --left to this one global index instead of the table."),
     ] = None,
     setting: SettingOption = False,
-    region: Annotated[str, typer.Option(help="Region of the table (default: the first region, or us-east-1).")] = "",
+    regions: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--region",
+            metavar="NAME",
+            help="Region of the table (default: the first, or us-east-1). Can be repeated.",
+        ),
+    ] = None,
     data: DataOption = DEFAULT_FOLDER,
     as_json: JsonOption = False,
 ) -> None:
@@ -47,10 +55,17 @@ def throttle(
     Example: trizone throttle Orders --left 10 --frozen
     """
     state, table = parse_words(words or [], has_left=left is not None, is_setting=setting)
+    if len(set(indexes or ())) > 1:
+        raise usage_error("a table has only one budget, so --left cannot apply to several indexes", "name one index")
+    index = indexes[0] if indexes else None
     check_budget(table, left, frozen=frozen, index=index)
     root, reports = ClusterFolder(data), dict[str, Json]()
-    for name, folder in _clusters(root, region, table, is_change=state is not None).items():
-        where = region or name or None
+    targets = [
+        (region or name or None, name, folder)
+        for region in dict.fromkeys(regions or [""])
+        for name, folder in _clusters(root, region, table, is_change=state is not None).items()
+    ]
+    for where, name, folder in targets:
         if state is None:
             reports[name] = Throttler(folder).show()
         else:
@@ -59,7 +74,7 @@ def throttle(
             )
         for router in reports[name].get("unconfirmed", ()):
             note(f"warning: {router} has not confirmed the change; check it with `{folder.commands.status}`")
-        if not as_json:
+        if not as_json and (name or where == targets[-1][0]):
             for line in report_lines(reports[name]):
                 say(f"{name}: {line}" if name else line)
     if as_json:

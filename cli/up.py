@@ -19,9 +19,11 @@ from cli.start_options import (
     ControlPortOption,
     DurabilityOption,
     PartitionsOption,
+    ReadErrorRateOption,
     RegionsOption,
     SeedOption,
     SeedParameterOption,
+    WriteErrorRateOption,
 )
 from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE
@@ -34,7 +36,7 @@ from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from local.data_dir.temporary import remove
 from local.settings.security import is_secured
 from local.start.one_cluster import first_command, in_region, installed_client
-from local.start.options import FREE_PORT, StartOptions
+from local.start.options import FREE_PORT, StartOptions, joined_regions
 from local.start.plans import SINGLE, plan_for
 from local.start.running import Running, running
 from local.status.text import process_table
@@ -75,6 +77,8 @@ def up(
     fault_injection: Annotated[
         bool, typer.Option("--fault-injection", help="Enable `trizone fault` and chaos faults for this run only.")
     ] = False,
+    read_error_rate: ReadErrorRateOption = None,
+    write_error_rate: WriteErrorRateOption = None,
     regions: RegionsOption = None,
     secure: SecureOption = None,
     dax: DaxOption = None,
@@ -97,12 +101,15 @@ def up(
     Example: trizone up --secure                         for a shared network
     Example: trizone up --dax                            with a DAX cache
     Example: trizone up --fault-injection                for failure testing
+    Example: trizone up --write-error-rate 0.05          throttles 5 % of writes
     Example: trizone up --regions us-east-1,us-west-1    for global tables
     """
     options = StartOptions(
         config=config,
         http_port=http_port,
-        regions=regions,
+        regions=joined_regions(regions),
+        read_error_rate=read_error_rate,
+        write_error_rate=write_error_rate,
         fault_injection=fault_injection,
         secure=secure,
         dax=dax,

@@ -13,7 +13,7 @@ from typing import Annotated
 import typer
 
 from cli.console import say
-from cli.options import DataOption
+from cli.options import DataOption, names_in
 from local.base.errors import CommandError, InterruptedByUser, unknown_name
 from local.base.invocation import TRIZONE
 from local.base.processes import wait_for_end
@@ -144,8 +144,9 @@ def roll(context: typer.Context, data: DataOption = DEFAULT_FOLDER) -> None:
 @upgrade.command("finish")
 def finish(
     without: Annotated[
-        str, typer.Option("--without", metavar="NODES", help="Permanently lost nodes to skip, separated by commas.")
-    ] = "",
+        list[str] | None,
+        typer.Option(metavar="NODES", help="Permanently lost nodes to skip, separated by commas. Can be repeated."),
+    ] = None,
     data: DataOption = DEFAULT_FOLDER,
 ) -> None:
     """Finish the upgrade and enable the new features of this version.
@@ -155,7 +156,7 @@ def finish(
     Example: trizone upgrade finish
     """
     folder = ClusterFolder(data)
-    lost = [name.strip() for name in without.split(",") if name.strip()]
+    lost = names_in(without)
     nodes = current_settings(folder).nodes
     known = [node.id for node in nodes]
     for name in lost:

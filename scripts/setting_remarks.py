@@ -242,8 +242,13 @@ REMARKS: Mapping[str, str] = MappingProxyType(
         "they are signed for, like DynamoDB Local's `-sharedDb`. ARNs and `aws:RequestedRegion` name that region.",
         "dynamodb_local.reject_ping": "Respond to `GET /` with status 400 instead of 200, as health checks for "
         "DynamoDB Local expect.",
+        "dynamodb_local.accept_empty_parameters": "Accept `Parameters: []` in ExecuteStatement, which DynamoDB "
+        "rejects. Use it only for a suite whose library sends that.",
         "fault_injection.enabled": "Allow `trizone fault` and the console to inject faults into nodes. Never enable "
         "it on a cluster that holds important data.",
+        "fault_injection.read_error_rate": "Share of item reads that are throttled, from the start of each router "
+        "until the faults are cleared. Requires `enabled`.",
+        "fault_injection.write_error_rate": "The same for item writes.",
         "logging.level": "Minimum severity of logged messages.",
     }
 )

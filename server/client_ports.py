@@ -30,6 +30,7 @@ from server.core import RouterCore, region_hello
 from services.interception.holdback import Holdback
 from services.interception.injector import Injector
 from services.interception.log import RequestLog
+from services.interception.rules import error_rate_rules
 from services.jobs.feature import RestHandler
 from topology.base.addresses import join_address
 from topology.settings.cluster import ClusterSettings, RouterSettings
@@ -61,6 +62,8 @@ def interception_of(
     if not cluster.settings.fault_injection.enabled:
         return None, None
     injector = Injector(cluster, core.operations, holdback, tasks)
+    for rule_id, rule in error_rate_rules(cluster.settings.fault_injection, secrets.randbelow(10**6)).items():
+        injector.add(rule_id, rule)
     operations = reject_remote_regions(core.operations, cluster.settings.regions)
     return RequestLog(injector.dispatch, operations, lambda: core.copy.tables, SystemClock()), injector
 

@@ -157,6 +157,7 @@ def _services_maker(
             has_kinesis=bool(settings.kinesis.endpoint),
             run_task=run_task,
             encrypts_all=settings.security.encryption == "all",
+            accepts_empty_parameters=settings.dynamodb_local.accept_empty_parameters,
         )
 
     return services_of

@@ -30,8 +30,9 @@ class RequestFault(RuleFault):
     def inject(self, arena: Arena, state: FaultState) -> None:
         rule = self.rule()
         effect = rule.error if rule.kind == "error" else rule.kind
-        place = "/".join(filter(None, (rule.table, rule.index)))
-        state.display_name = f"{effect} on {rule.operation or 'any operation'}" + (f" of {place}" if place else "")
+        place = "/".join(filter(None, (",".join(rule.table), ",".join(rule.index))))
+        operations = " or ".join(rule.operation) or "any operation"
+        state.display_name = f"{effect} on {operations}" + (f" of {place}" if place else "")
         with _routers(arena) as routers:
             state.saved["rule"] = routers.add({**self.arguments(arena), "seconds": state.for_s + TTL_MARGIN_S})
 

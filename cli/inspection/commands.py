@@ -208,14 +208,15 @@ def _show_entry(entry: Entry, names: Names, *, is_applied: bool, as_json: bool) 
 def items(
     name: NodeArgument,
     partition: PartitionArgument,
-    table: Annotated[
-        str,
+    tables: Annotated[
+        list[str] | None,
         typer.Option(
             "--table",
-            help="Table name, or TABLE/INDEX for a global index (default: all tables).",
+            metavar="NAME",
+            help="Table name, or TABLE/INDEX for a global index (default: all tables). Can be repeated.",
             autocompletion=completer_for(_tables),
         ),
-    ] = "",
+    ] = None,
     limit: Annotated[
         int | None, typer.Option("--limit", min=1, help="Maximum number of items per table (default: no limit).")
     ] = None,
@@ -229,8 +230,8 @@ def items(
     with open_node_store(data, name) as view:
         _require(view, data, name, partition)
         names = names_for(data, view)
-        wanted = ids_of(names, table)
-        if table and not wanted:
+        wanted = {title: table_id for name in tables or [""] for title, table_id in ids_of(names, name).items()}
+        if table := next((name for name in tables or () if not ids_of(names, name)), ""):
             known = sorted({one.name for one in names.tables()})
             raise CommandError(
                 f"table {table!r} not found in the catalog{did_you_mean(table, known)}",

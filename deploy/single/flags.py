@@ -13,7 +13,7 @@ from pathlib import Path, PurePath
 from typing import Final, Literal
 
 from local.base.errors import EXIT_USAGE, CommandError
-from local.start.options import StartOptions
+from local.start.options import StartOptions, joined_regions
 from runtime.spelling import did_you_mean
 
 # This variable holds additional arguments. CI service containers need it because they cannot be given a command.
@@ -49,9 +49,11 @@ _EFFECTIVE: Final = (
     _Flag("--partitions", "N", "Number of partitions (default: 1)."),
     _Flag("--durability", "sync|os", "Whether writes are synced to disk (default: sync with -dbPath, else os)."),
     _Flag("--account-id", "ID", "AWS account in the ARNs of a new cluster (default: 000000000000)."),
-    _Flag("--regions", "A,B", "Run a connected cluster for each region, on consecutive ports."),
+    _Flag("--regions", "A,B", "Run a connected cluster for each region, on consecutive ports. Can be repeated."),
     _Flag("--config", "FILE", "Read the cluster's settings from this file."),
     _Flag("--fault-injection", "", "Enable `trizone fault` with -dbPath. It is always enabled without."),
+    _Flag("--read-error-rate", "RATE", "Throttle this share of item reads (0 to 1), until `trizone fault clear`."),
+    _Flag("--write-error-rate", "RATE", "Throttle this share of item writes (0 to 1), until `trizone fault clear`."),
     _Flag("--secure", "", "Use TLS, check signatures, enforce policies and encrypt all tables."),
     _Flag("--no-secure", "", "Undo an earlier --secure in the same -dbPath."),
     _Flag("--dax", "", "Start DAX cache nodes."),
@@ -95,7 +97,9 @@ def parse(arguments: Sequence[str], variable: str = "") -> Launch:
         from_variable = shlex.split(variable)
     except ValueError as error:
         raise _refusal(f"cannot read {OPTIONS_VARIABLE}: {str(error).lower()}") from error
-    pairs = [*_pairs(from_variable), *_pairs(arguments)]
+    sources = list(_pairs(from_variable)), list(_pairs(arguments))
+    pairs = [*sources[0], *sources[1]]
+    regions = [[value for name, value in source if name == "--regions"] for source in sources]
     given = dict(pairs)
     for first, second in (("-inMemory", "-dbPath"), ("-sharedDb", "--regions"), ("--control-port", "-dbPath")):
         if first in given and second in given:
@@ -103,8 +107,10 @@ def parse(arguments: Sequence[str], variable: str = "") -> Launch:
     options = StartOptions(
         config=Path(given["--config"]) if "--config" in given else None,
         http_port=_number("-port", given.get("-port"), _PORT_MAX),
-        regions=given.get("--regions"),
+        regions=joined_regions(regions[1] or regions[0]),
         fault_injection="--fault-injection" in given,
+        read_error_rate=_rate("--read-error-rate", given),
+        write_error_rate=_rate("--write-error-rate", given),
         secure=_switch("secure", pairs),
         dax=_switch("dax", pairs),
         partitions=_number("--partitions", given.get("--partitions"), _PARTITIONS_MAX),
@@ -160,6 +166,12 @@ def _number(name: str, text: str | None, highest: int) -> int | None:
     if not re.fullmatch(r"[0-9]{1,9}", text) or not 1 <= int(text) <= highest:
         raise _refusal(f"{name} must be a number from 1 to {highest}, not {text!r}")
     return int(text)
+
+
+def _rate(name: str, given: dict[str, str]) -> float | None:
+    if (text := given.get(name)) is not None and not re.fullmatch(r"0|0?\.[0-9]+|1(\.0*)?", text):
+        raise _refusal(f"{name} must be a number from 0 to 1, not {text!r}")
+    return None if text is None else float(text)
 
 
 def _durability(text: str | None) -> Literal["sync", "os"] | None:

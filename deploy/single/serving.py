@@ -29,7 +29,7 @@ from local.settings.ports import PortClaims, free_ports, is_free
 from local.settings.region_layout import REGIONS_MAX, ports_of
 from local.settings.resolve import Resolved, with_ports
 from local.start.one_cluster import in_region
-from local.start.options import FREE_PORT, StartOptions
+from local.start.options import FREE_PORT
 from local.start.plans import plan_for
 from local.start.running import Running, running
 from local.supervision.supervisor import Echo, Supervisor
@@ -67,7 +67,7 @@ def serve(launch: Launch, link: Path, say: Echo) -> None:
         # Open the control port first, so that it is ready for clients that wait only for the routers' ports.
         control = None if launch.db_path else stack.enter_context(_control_port(cluster.folder, launch, first))
         say("moving the routers to their public ports")
-        clusters = _open(cluster, first, launch.options, say)
+        clusters = _open(cluster, first, say)
         if control is not None:
             stack.enter_context(control_process(cluster.folder, control))
             say(f"the control API for tests is on port {control_address(cluster.folder).rpartition(':')[2]}")
@@ -133,7 +133,7 @@ def _home_in(db_path: Path, say: Echo) -> Path:
     return home
 
 
-def _open(cluster: Running, first: RouterSettings, options: StartOptions, say: Echo) -> dict[str, ClusterSettings]:
+def _open(cluster: Running, first: RouterSettings, say: Echo) -> dict[str, ClusterSettings]:
     """Restart the routers on their public ports. Returns the new settings by region."""
     folders = {name: cluster.folder.region(name) for name in cluster.clusters}
     for name, supervisor in cluster.clusters.items():
@@ -146,7 +146,8 @@ def _open(cluster: Running, first: RouterSettings, options: StartOptions, say: E
     for name, settings in clusters.items():
         previous = folders[name].previous()
         assert previous is not None, "the cluster is running"
-        folders[name].remember(Resolved(settings, dict(previous.ports)), faults_for_one_run=options.fault_injection)
+        own_faults = folders[name].own_settings().fault_injection
+        folders[name].remember(Resolved(settings, dict(previous.ports)), own_faults=own_faults)
     for name, settings in clusters.items():
         say_in_region = in_region(name, say)
         supervisor = Supervisor(

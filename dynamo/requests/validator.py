@@ -49,8 +49,10 @@ _TYPE_BY_KIND: Final[dict[str, type]] = {
 
 
 class RequestValidator:
-    def __init__(self, operation: str) -> None:
+    def __init__(self, operation: str, may_be_empty: str = "") -> None:
+        """An empty list in the member `may_be_empty` counts as missing, although the model forbids it."""
         self.operation = operation
+        self._may_be_empty = may_be_empty
         self._shape = input_shape(operation)
         self._rules: dict[str, _Rule] = {member.name: _rule(member.shape) for member in self._shape.members}
         self._required = tuple(member.name for member in self._shape.members if member.required)
@@ -95,6 +97,8 @@ class RequestValidator:
             for name in self._rules:
                 if name in body and body[name] is None:
                     raise serialization(f"The member {name} must not be null")
+        if request.get(self._may_be_empty) == []:
+            del request[self._may_be_empty]
         self._check_table_name(request)
         if "GlobalTableSourceArn" in request:
             # Such a request has no key schema. Report the unsupported feature rather than the missing schema.

@@ -52,10 +52,11 @@ class RequestFaults:
     def add(self, rule: Json) -> str:
         """Add a rule on all routers, or on those of its `region`, and return the rule's id."""
         clusters = list(self._clusters.values())
-        if "" not in self._clusters and isinstance(region := rule.get("region"), str):
-            if region not in self._clusters:
-                raise unknown_name("region", region, self._clusters)
-            clusters, rule = [self._clusters[region]], rule | {"region": None}
+        regions = [given] if isinstance(given := rule.get("region"), str) else given
+        if "" not in self._clusters and regions and isinstance(regions, list | tuple):
+            if unknown := [str(region) for region in regions if str(region) not in self._clusters]:
+                raise unknown_name("region", unknown[0], self._clusters)
+            clusters, rule = [self._clusters[region] for region in regions], rule | {"region": None}
         rule_id, self.added, problem = f"request-{secrets.token_hex(4)}", {}, ""
         for cluster in clusters:
             responses, problem = _send(cluster, {"command": "add", "id": rule_id, "rule": rule})

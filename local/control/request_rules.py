@@ -37,7 +37,8 @@ class RequestRules:
         self._routers.close()
 
     def add(self, fault: int, rule: Json) -> Json:
-        self._known[fault] = _Rule(self._routers.add(rule), rule.get("table") or "")
+        rule_id, tables = self._routers.add(rule), rule.get("table") or ""
+        self._known[fault] = _Rule(rule_id, tables if isinstance(tables, str) else ",".join(tables))
         if not rule.get("lasting"):
             self.of_test.add(fault)
         if len(self._known) > _REMEMBERED_MAX:

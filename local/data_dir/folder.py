@@ -43,7 +43,7 @@ from local.data_dir.member_record import Members, RemoteNode
 from local.data_dir.temporary import is_temporary
 from local.settings.resolve import PortUse, PreviousRun, Resolved, with_ports
 from local.settings.security import with_absolute_paths
-from runtime.files import write_atomically
+from runtime.files import read_limited, write_atomically
 from services.archive.locations import with_absolute_folders
 from topology.settings.account import qualified
 from topology.settings.cluster import ClusterSettings, FaultInjectionSettings, SettingsError, load_settings
@@ -66,7 +66,7 @@ def default_folder() -> Path:
 def read_settings(path: Path, *, is_resolved: bool = False) -> ClusterSettings:
     """Load a settings file. Raises a usage CommandError if it is unreadable or invalid, listing all its problems."""
     try:
-        data = path.read_bytes()
+        data = read_limited(path)
     except FileNotFoundError:
         raise CommandError(
             f"settings file {path} not found",
@@ -349,17 +349,19 @@ class ClusterFolder:
     def own_settings(self) -> ClusterSettings:
         """Return the stored settings as input for another `up`.
 
-        Ports have their requested values, and fault injection is off if it was enabled only for the last run.
+        Ports have their requested values, and the last run's options for fault injection are undone.
         """
         settings = with_ports(self.founding_settings(), {name: use.asked for name, use in self._ports().items()})
         if self._one_run_path.exists():
-            settings = settings.model_copy(update={"fault_injection": FaultInjectionSettings()})
+            # Older versions leave the file empty.
+            faults = FaultInjectionSettings.model_validate_json(self._one_run_path.read_bytes() or b"{}")
+            settings = settings.model_copy(update={"fault_injection": faults})
         return settings
 
-    def remember(self, resolved: Resolved, *, faults_for_one_run: bool = False) -> None:
+    def remember(self, resolved: Resolved, *, own_faults: FaultInjectionSettings | None = None) -> None:
         """Write the resolved settings and ports, and generate the cluster id and the fault token if they are needed.
 
-        `faults_for_one_run` means that a command-line option, and not the settings file, enabled fault injection.
+        `own_faults` is the section as the settings file has it, without the options that apply only to this run.
         """
         if not self.exists and not self._id_path.exists():
             write_atomically(self._id_path, f"{uuid.uuid4()}\n")
@@ -367,8 +369,8 @@ class ClusterFolder:
             {"member": use.member, "key": use.key, "asked": use.asked, "given": use.given}
             for use in resolved.ports.values()
         ]
-        if faults_for_one_run:
-            self._one_run_path.touch()
+        if own_faults is not None and own_faults != resolved.settings.fault_injection:
+            write_atomically(self._one_run_path, own_faults.model_dump_json())
         else:
             self._one_run_path.unlink(missing_ok=True)
         if resolved.settings.fault_injection.enabled and not self._token_path.exists():

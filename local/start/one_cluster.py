@@ -8,8 +8,8 @@ import sys
 from collections.abc import Callable, Collection
 from pathlib import Path
 
-from local.base.errors import CommandError
-from local.base.invocation import Commands, shortest
+from local.base.errors import CommandError, usage_error
+from local.base.invocation import TRIZONE, Commands, shortest
 from local.base.processes import ProcessTable, usable_cores, wait_for_end
 from local.clients.node_admin import Operator
 from local.data_dir.folder import ClusterFolder
@@ -20,11 +20,12 @@ from local.settings.region_layout import ports_of
 from local.settings.resolve import Resolved, resolve
 from local.settings.security import is_secured, with_security
 from local.start.dax_choice import require_same_cache_nodes
+from local.start.options import StartOptions
 from local.supervision.supervisor import Echo, Supervisor
 from runtime.clock import SystemClock
 from topology.base.addresses import is_loopback
 from topology.settings.certificates import operator_certificates
-from topology.settings.cluster import ClusterSettings, FaultInjectionSettings
+from topology.settings.cluster import ClusterSettings
 
 FINISH_TIMEOUT_S = 3.0
 FINISH_POLL_S = 0.2
@@ -35,8 +36,15 @@ def in_region(region: str, echo: Echo) -> Echo:
     return (lambda line: echo(f"{region}: {line}")) if region else echo
 
 
-def with_faults(settings: ClusterSettings) -> ClusterSettings:
-    return settings.model_copy(update={"fault_injection": FaultInjectionSettings(enabled=True)})
+def with_faults(folder: ClusterFolder, settings: ClusterSettings, options: StartOptions) -> ClusterSettings:
+    """Apply the options for fault injection. Raises CommandError if a running router would ignore a new error rate."""
+    faults = settings.fault_injection.model_copy(update=options.fault_settings)
+    has_rates = options.read_error_rate is not None or options.write_error_rate is not None
+    is_too_late = has_rates and running_in(folder, settings) & {router.id for router in settings.routers}
+    if is_too_late and faults != folder.founding_settings().fault_injection:
+        hint = f"stop it with `{folder.commands.down}`, or use `{folder.command('fault request')}`"
+        raise usage_error("cannot change the error rates that a running cluster started with", hint)
+    return settings.model_copy(update={"fault_injection": faults})
 
 
 def running_in(folder: ClusterFolder, settings: ClusterSettings) -> frozenset[str]:
@@ -115,7 +123,11 @@ def warn_of_risks(settings: ClusterSettings, echo: Echo, *, is_temporary: bool =
             f"warning: the archive {settings.archive.url} is not temporary; backups written to it stay,"
             " and DeleteBackup also deletes those of other clusters"
         )
-    if settings.fault_injection.enabled and not is_temporary:
+    faults = settings.fault_injection
+    if faults.read_error_rate or faults.write_error_rate:
+        shares = f"{100 * faults.read_error_rate:g} % of reads and {100 * faults.write_error_rate:g} % of writes"
+        echo(f"{shares} are throttled until `{TRIZONE} fault clear`")
+    if faults.enabled and not is_temporary:
         echo(
             "warning: fault injection is on; anyone who can read the data directory's fault-token can break the cluster"
         )

@@ -25,6 +25,9 @@ class StartOptions:
     # Names separated by commas. Each region is a cluster of its own.
     regions: str | None = None
     fault_injection: bool = False
+    # Setting either of these enables fault injection.
+    read_error_rate: float | None = None
+    write_error_rate: float | None = None
     secure: bool | None = None
     dax: bool | None = None
     partitions: int | None = None
@@ -37,6 +40,21 @@ class StartOptions:
     detach: bool = False
     # Whether the hot modules are compiled in the background once the cluster serves.
     compiles: bool = False
+
+    @property
+    def fault_settings(self) -> dict[str, float]:
+        """The keys of the `fault_injection` section that these options override."""
+        rates = {"read_error_rate": self.read_error_rate, "write_error_rate": self.write_error_rate}
+        given = {key: rate for key, rate in rates.items() if rate is not None}
+        return given | ({"enabled": True} if self.fault_injection or any(given.values()) else {})
+
+
+def joined_regions(values: list[str] | None) -> str | None:
+    """Combine the values of a repeated `--regions`. A name may be in several values, but only once in each."""
+    names: list[str] = []
+    for value in values or ():
+        names += [name for name in map(str.strip, value.split(",")) if name not in names]
+    return ",".join(names) if values else None
 
 
 def checked_account(given: str) -> str:

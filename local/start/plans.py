@@ -136,7 +136,7 @@ def record_plan(
     root: ClusterFolder, plan: StartPlan, options: StartOptions, claims: PortClaims
 ) -> dict[str, ClusterSettings]:
     """Choose the ports and write the resolved settings. The caller must hold the lock. Raises CommandError."""
-    wanted = {name: with_faults(one) if options.fault_injection else one for name, one in plan.wanted.items()}
+    wanted = {name: with_faults(root.region(name), one, options) for name, one in plan.wanted.items()}
     http_port = _first_http_port(root, wanted, options.http_port, claims)
     if SINGLE in wanted:
         one = resolve_here(root, wanted[SINGLE], http_port, plan.commands, secure=options.secure, claim=claims.claim)
@@ -144,9 +144,8 @@ def record_plan(
     else:
         resolved = resolve_regions(root, wanted, http_port, plan.commands, options.secure, claims)
     for name, one in resolved.items():
-        is_for_one_run = options.fault_injection and not plan.wanted[name].fault_injection.enabled
         root.region(name).create()
-        root.region(name).remember(one, faults_for_one_run=is_for_one_run)
+        root.region(name).remember(one, own_faults=plan.wanted[name].fault_injection)
     if SINGLE not in resolved:
         root.remember_regions(list(resolved))
     remember_dax(root, options.dax)

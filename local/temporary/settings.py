@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from topology.settings.cluster import ClusterSettings, FaultInjectionSettings
+from topology.settings.cluster import ClusterSettings
 
 # Saving the capacity history is a write, which forces the pytest fixture to load its seed again.
 LONE_ROUTER_SAVE_INTERVAL_MS: Final = 60_000
@@ -42,6 +42,6 @@ def for_tests(
             "security": settings.security.model_copy(update={"root_key_file": root_key_file}),
             "capacity": capacity,
             "vectors": settings.vectors.model_copy(update=dict.fromkeys(waits, 0)),
-            "fault_injection": FaultInjectionSettings(enabled=True),
+            "fault_injection": settings.fault_injection.model_copy(update={"enabled": True}),
         }
     )

@@ -162,6 +162,7 @@ class Services:
     run_task: Callable[[str, Call, dict[str, Any]], None] | None = None
     # Whether `security.encryption` is `all`.
     encrypts_all: bool = False
+    accepts_empty_parameters: bool = False
     # Whether the writes of a batch may be sent as one operation, and so share one result.
     shares_rows: bool = True
     # Set by Operations, for operations that authorize the parts of a request one by one.

@@ -35,7 +35,7 @@ class _Request(BaseModel):
     model_config = ConfigDict(extra="forbid", strict=True)
 
     table: _Name
-    index: _Name | None = None
+    index: _Name | Annotated[list[_Name], Field(min_length=1)] | None = None
     since_s: Annotated[int, Field(ge=1, le=SINCE_S_MAX)] = 900
     top: Annotated[int, Field(ge=1, le=TOP_MAX)] = 10
 
@@ -51,9 +51,10 @@ async def describe_keys(cluster: Cluster, caller: Caller, region: str, body: Jso
         raise resource_not_found(f"table {request.table!r} not found in {region}")
     if (partition_map := cluster.copy.partition_map) is None:
         raise service_unavailable("the cluster has no partitions yet")
+    names = dict.fromkeys([request.index] if isinstance(request.index, str) else request.index or ())
     scope = ReportScope(
         table=table,
-        index=request.index,
+        index=", ".join(names) or None,
         since_s=request.since_s,
         end_ms=cluster.clock.wall_ms(),
         top=request.top,
@@ -63,7 +64,7 @@ async def describe_keys(cluster: Cluster, caller: Caller, region: str, body: Jso
         locate=partition_map.locate,
         births={one.id: (one.parent, one.created_at_ms) for one in cluster.copy.catalog.partitions if one.parent},
     )
-    indexes = [None, *table.global_indexes] if request.index is None else [_global_index(table, request.index)]
+    indexes = [_global_index(table, name) for name in names] if names else [None, *table.global_indexes]
     histories = [await _read_history(cluster, caller, scope, index) for index in indexes]
     return await cluster.offload(build_report, scope, histories)
 

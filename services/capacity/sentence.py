@@ -38,9 +38,9 @@ def percent(share: float) -> str:
 
 
 def sentence(diagnosis: Diagnosis, table: str, index: str | None, since_s: int) -> str:
-    """Summarize a diagnosis in one sentence. `index` is the index that the user requested, if any."""
+    """Summarize a diagnosis in one sentence. `index` lists the indexes that the user requested, if any."""
     if diagnosis.state == "idle":
-        subject = f"Table {table}" if index is None else f"Index {index}"
+        subject = f"Table {table}" if index is None else f"{'Indexes' if ',' in index else 'Index'} {index}"
         return f"{subject} had no reads or writes in the last {_duration(since_s)}."
     first = _closest(diagnosis, table) if diagnosis.state == "within_limits" else _throttled(diagnosis, table)
     return f"{first}{_key(diagnosis)}{_conclusion(diagnosis)}."

@@ -24,8 +24,8 @@ INVOKE_FUNCTION: Final = "InvokeFunction"
 ITEM_WRITES: Final = ("PutItem", "UpdateItem", "DeleteItem")
 PAGED: Final = ("Query", "Scan", "ExecuteStatement")
 INDEX_READS: Final = (*PAGED, "SearchVectors")
-_WRITES: Final = (*ITEM_WRITES, "BatchWriteItem", "TransactWriteItems")
-_READS: Final = frozenset(("GetItem", "BatchGetItem", "Query", "Scan", "SearchVectors", "TransactGetItems"))
+WRITES: Final = (*ITEM_WRITES, "BatchWriteItem", "TransactWriteItems")
+READS: Final = frozenset(("GetItem", "BatchGetItem", "Query", "Scan", "SearchVectors", "TransactGetItems"))
 _TRANSACTIONS: Final = frozenset(("TransactGetItems", "TransactWriteItems", "ExecuteTransaction"))
 # For each kind of expression, its request field followed by the legacy fields that it replaces.
 _EXPRESSIONS: Final = {
@@ -69,11 +69,11 @@ def facts_of(operation: str, request: Json) -> RequestFacts:
     parts = parts_of(operation, request)
     tables = tuple(dict.fromkeys(part.table for part in parts if part.table))
     index = next((part.index for part in parts if part.index), "")
-    is_write = operation in _WRITES or any(
+    is_write = operation in WRITES or any(
         isinstance(part.statement, Insert | UpdateStatement | Delete) for part in parts
     )
     consistent = None
-    if operation in _READS or (not is_write and any(isinstance(part.statement, Select) for part in parts)):
+    if operation in READS or (not is_write and any(isinstance(part.statement, Select) for part in parts)):
         consistent = operation in _TRANSACTIONS or all(part.members.get("ConsistentRead") is True for part in parts)
     applies = {
         "lost-response": is_write,

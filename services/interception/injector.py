@@ -1,7 +1,7 @@
 """Holds a router's rules, and applies them to the requests of its clients.
 
 Invariants: without rules, a request passes untouched. A request gets at most one fault, from the oldest rule that
-selects it. Rules are bounded in number and in time.
+selects it. Rules are bounded in number.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ HISTORY_MAX: Final = 1000
 
 
 class _ActiveRule(RuleState):
-    timer: asyncio.TimerHandle
+    timer: asyncio.TimerHandle | None = None
     ended: asyncio.Event
 
 
@@ -74,12 +74,13 @@ class Injector:
                 raise ValueError(f"the router already has {RULES_MAX} rules for requests; clear some")
             self._end(used_up)
         if self._cluster.settings.shared_region:
-            rule = rule.model_copy(update={"region": None})
+            rule = rule.model_copy(update={"region": ()})
         active = self._rules[rule_id] = _ActiveRule(rule, self._cluster.clock.monotonic() + rule.seconds)
         active.ended = asyncio.Event()
-        active.timer = asyncio.get_running_loop().call_later(
-            rule.seconds, lambda: self._tasks.start("end-rule", self.remove(rule_id))
-        )
+        if rule.seconds:
+            active.timer = asyncio.get_running_loop().call_later(
+                rule.seconds, lambda: self._tasks.start("end-rule", self.remove(rule_id))
+            )
 
     async def remove(self, rule_id: str) -> None:
         self._end(rule_id)
@@ -94,7 +95,8 @@ class Injector:
 
     def _end(self, rule_id: str) -> None:
         if (active := self._rules.pop(rule_id, None)) is not None:
-            active.timer.cancel()
+            if active.timer is not None:
+                active.timer.cancel()
             active.ended.set()
             _put_bounded(self._ended, rule_id, active)
         if not self._rules:
@@ -114,7 +116,7 @@ class Injector:
         return [
             {"id": key, "text": str(one.rule), "injections": one.injections}
             | {"sentence": one.rule.sentence, "fails_every_write": one.rule.fails_every_write}
-            | {"ms_left": max(0, round((one.expires_at_s - now_s) * 1000))}
+            | {"ms_left": max(0, round((one.expires_at_s - now_s) * 1000)) if one.rule.seconds else None}
             for key, one in list(self._rules.items())
             if not one.is_used_up
         ]

@@ -9,16 +9,16 @@ import random
 import re
 from typing import Annotated, Any, Final
 
-from pydantic import BaseModel, ConfigDict, Field, ValidationError
+from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationError
 
 from dynamo.requests import operation_names
 from runtime.spelling import did_you_mean
 from runtime.texts import printable
 from services.interception.errors import ERRORS
-from services.interception.facts import INDEX_READS, INVOKE_FUNCTION, ITEM_WRITES, PAGED, RequestFacts
-from topology.base.faults import KINDS
+from services.interception.facts import INDEX_READS, INVOKE_FUNCTION, ITEM_WRITES, PAGED, READS, WRITES, RequestFacts
+from topology.base.faults import KINDS, NAMES_MAX, REQUEST_SECONDS_MAX
+from topology.settings.cluster import FaultInjectionSettings
 
-SECONDS_MAX: Final = 86_400
 DELAY_MS_MAX: Final = 60_000
 SHAPES_MAX: Final = 10_000
 # The kinds that hold the followers back.
@@ -36,6 +36,8 @@ _OPERATIONS: Final = {
     "conflict": (*_WRITING, "TransactGetItems"),
     "duplicate": (INVOKE_FUNCTION,),
 }
+# The names that select all reads or all writes of items, which includes the PartiQL statements of that sort.
+_GROUPS: Final = {"reads": READS, "writes": frozenset(WRITES)}
 # Maps each kind-specific option to the kinds that accept it.
 _OPTIONS: Final = {
     "index": ("index-lag", "short-page", "throttle", "error", "delay"),
@@ -64,16 +66,24 @@ _WORDS: Final = {
 _Name = Annotated[str, Field(min_length=1, max_length=255)]
 
 
+def _as_names(value: object) -> object:
+    return (value,) if isinstance(value, str) else tuple(value) if isinstance(value, list) else value
+
+
+# One name or a list of alternatives. Without any, every request matches.
+_Names = Annotated[tuple[_Name, ...], Field(min_length=1, max_length=NAMES_MAX), BeforeValidator(_as_names)]
+
+
 class Rule(BaseModel):
     """A rule that selects requests and injects one kind of fault. See docs/testing/request_faults.md."""
 
     model_config = ConfigDict(strict=True, extra="forbid", frozen=True)
 
     kind: _Name
-    operation: _Name | None = None
-    table: _Name | None = None
-    index: _Name | None = None
-    region: _Name | None = None
+    operation: _Names = ()
+    table: _Names = ()
+    index: _Names = ()
+    region: _Names = ()
     shapes: list[Annotated[str, Field(pattern="^[0-9a-f]{8}$")]] | None = Field(
         None, min_length=1, max_length=SHAPES_MAX
     )
@@ -88,23 +98,26 @@ class Rule(BaseModel):
     error: _Name = "InternalServerError"
     delay_ms: int = Field(1000, ge=1, le=DELAY_MS_MAX)
     close: bool = False
-    seconds: float = Field(600, gt=0, le=SECONDS_MAX)
+    # 0: until the rule is cleared.
+    seconds: float = Field(600, ge=0, le=REQUEST_SECONDS_MAX)
     lasting: bool = False
 
     def __str__(self) -> str:
         given = self.model_dump(exclude_defaults=True, exclude={"kind", "seconds"})
+        given |= {name: ",".join(value) for name, value in given.items() if isinstance(value, tuple)}
         return printable(" ".join([self.kind, *(f"{name}={value}" for name, value in given.items())]))
 
     @property
     def sentence(self) -> str:
         """Describe the rule for the list of active faults."""
         (noun, effect), chance = _WORDS[self.kind], self.probability or 1
+        operations = [name.removesuffix("s") if name in _GROUPS else name for name in self.operation]
         words = (
             "a" if self.count or self.shapes or self.spare_retries or chance < 1 else "every",
-            f"{self.operation} request" if self.operation else noun,
-            self.index and f"on index {self.index}",
-            self.table and f"{'of' if self.index else 'on'} table {self.table}",
-            self.region and f"in {self.region}",
+            f"{' or '.join(operations)} request" if operations else noun,
+            self.index and f"on index {' or '.join(self.index)}",
+            self.table and f"{'of' if self.index else 'on'} table {' or '.join(self.table)}",
+            self.region and f"in {' or '.join(self.region)}",
             f"will {effect.format(rule=self)}",
         )
         limits = (
@@ -112,12 +125,14 @@ class Rule(BaseModel):
             self.skip and f"after the first {self.skip:,}",
             self.count and f"{'once' if self.count == 1 else f'{self.count:,} times'} per router",
         )
-        text = ", ".join([" ".join(filter(None, words)), *(str(limit) for limit in limits if limit)])
+        text = ", ".join([" ".join(str(word) for word in words if word), *(str(limit) for limit in limits if limit)])
         return printable(re.sub("^a (?=[eiEIU])", "an ", text))
 
     @property
     def fails_every_write(self) -> bool:
         selecting = self.model_dump(exclude_defaults=True, exclude={"kind", "error", "seed", "seconds", "lasting"})
+        if "writes" in self.operation:
+            del selecting["operation"]
         is_unlimited = selecting in ({"count": 0}, {"count": 0, "probability": 1})
         return is_unlimited and self.kind in ("error", "throttle", "conflict")
 
@@ -138,8 +153,19 @@ def parse_rule(members: dict[str, Any]) -> Rule:
     return rule
 
 
+def error_rate_rules(settings: FaultInjectionSettings, seed: int) -> dict[str, Rule]:
+    """Return the rules, by id, that a router starts with."""
+    rates = {"read": settings.read_error_rate, "write": settings.write_error_rate}
+    common = {"kind": "throttle", "seconds": 0, "lasting": True}
+    return {
+        f"{sort}-error-rate": parse_rule(common | {"operation": f"{sort}s", "probability": rate, "seed": seed + at})
+        for at, (sort, rate) in enumerate(rates.items())
+        if rate
+    }
+
+
 def _contradiction(rule: Rule) -> str:
-    kind, operation = rule.kind, rule.operation
+    kind = rule.kind
     for what, given, names in (("kind", kind, KINDS), ("error", rule.error, ERRORS)):
         if given not in names:
             return f"unknown {what} {given!r}" + (did_you_mean(given, names) or f"; expected one of {', '.join(names)}")
@@ -148,15 +174,19 @@ def _contradiction(rule: Rule) -> str:
             return f"{option} does not apply to {kind}, only to {', '.join(kinds)}"
     if rule.seed and rule.probability is None:
         return "seed needs a probability"
-    if rule.table and (":" in rule.table or "/" in rule.table):
+    if any(":" in table or "/" in table for table in rule.table):
         return "table must be a name, not an ARN"
-    if operation is None:
-        return ""
-    if kind in _OPERATIONS and operation not in _OPERATIONS[kind]:
+    return next(filter(None, (_unsuitable(rule, operation) for operation in rule.operation)), "")
+
+
+def _unsuitable(rule: Rule, operation: str) -> str:
+    kind, members = rule.kind, _GROUPS.get(operation, {operation})
+    if kind in _OPERATIONS and members.isdisjoint(_OPERATIONS[kind]):
         return f"{kind} does not apply to {operation}, only to {', '.join(_OPERATIONS[kind])}"
-    if kind not in _OPERATIONS and operation not in (known := operation_names() | operation_names("dynamodbstreams")):
+    known = {*operation_names(), *operation_names("dynamodbstreams"), *_GROUPS}
+    if kind not in _OPERATIONS and operation not in known:
         return f"unknown operation {operation!r}{did_you_mean(operation, known)}"
-    return f"{operation} does not read an index" if rule.index and operation not in INDEX_READS else ""
+    return f"{operation} does not read an index" if rule.index and members.isdisjoint(INDEX_READS) else ""
 
 
 class RuleState:
@@ -198,13 +228,13 @@ class RuleState:
         return not 0 < rule.count <= self.injections + self.in_flight
 
     def _fits(self, operation: str, facts: RequestFacts, region: str) -> bool:
-        rule = self.rule
+        rule, group = self.rule, "writes" if facts.is_write else None if facts.consistent is None else "reads"
         return (
             rule.kind in facts.faults
-            and rule.operation in (None, operation)
-            and rule.table in (None, *facts.tables)
-            and rule.index in (None, facts.index)
-            and rule.region in (None, region)
+            and (not rule.operation or operation in rule.operation or group in rule.operation)
+            and (not rule.table or any(table in rule.table for table in facts.tables))
+            and (not rule.index or facts.index in rule.index)
+            and (not rule.region or region in rule.region)
             and (not self._shapes or facts.shape in self._shapes)
         )
 

@@ -19,7 +19,7 @@ from local.control.faults import effect_of
 from node.faults.injector import ACT_AFTER_S
 from node.faults.plan import FaultPlan, LinkEnd, check_rule
 from replication.transport.shaping import Direction
-from services.interception.rules import Rule
+from services.interception.rules import Rule, parse_rule
 from topology.base.faults import FAULTS, Fault, InvalidFault, find_fault, request_rule
 from wire.fault_rules import RulesByNode
 
@@ -136,8 +136,15 @@ def test_scenario_with_an_unsuitable_request_fault_is_refused(given: dict[str, A
 
 def test_request_faults_have_the_same_defaults_in_the_chaos_tool_and_the_router() -> None:
     row = find_fault("request")
-    defaults = Rule(kind="error").model_dump(exclude={"shapes", "lasting"})
-    assert request_rule(row.checked({"kind": "error", "count": 1})) == defaults
+    given = request_rule(row.checked({"kind": "error", "count": 1}))
+    assert given.keys() == Rule.model_fields.keys() - {"shapes", "lasting"}
+    assert parse_rule(given) == Rule(kind="error")
+
+
+def test_request_fault_in_a_scenario_can_list_several_operations_and_tables() -> None:
+    fault = {"fault": "request", "kind": "error", "operation": ["GetItem", "writes"], "table": ["one", "two"]}
+    (rule,) = load(fault, "transfers").request_rules
+    assert (rule.operation, rule.table) == (("GetItem", "writes"), ("one", "two"))
 
 
 def test_typescript_types_declare_every_fault_with_its_parameters() -> None:

@@ -123,6 +123,8 @@ def test_inspect_reads_all_data_and_modifies_no_file(stopped: LocalCluster) -> N
         for line in lines(inspect(data, "items", "n1", number, "--table", "Music/by_song"))
     ]
     assert len(indexed) == SONGS - 1
+    both = ("--table", "Music", "--table", "Music/by_song")
+    assert sum(len(lines(inspect(data, "items", "n1", at, *both))) for at in PARTITION_IDS) == len(items + indexed)
     entries = [
         line for at in PARTITION_IDS for line in lines(inspect(data, "items", "n1", at, "--table", "Music/similar"))
     ]

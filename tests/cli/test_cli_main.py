@@ -220,6 +220,7 @@ def test_up_warns_of_nodes_that_other_machines_can_reach(capsys: pytest.CaptureF
 @pytest.mark.parametrize(
     ("line", "expected"),
     [
+        ("upgrade finish --without nn3 --without n1", "node 'nn3' not found in this cluster"),
         ("upgrade finish --without n1,nn3", "node 'nn3' not found in this cluster; did you mean \"n3\"?"),
         ("kill N1", "process 'N1' not found in this cluster; did you mean \"n1\"?"),
         ("health r11", "process 'r11' not found in this cluster; did you mean \"r1\"?"),

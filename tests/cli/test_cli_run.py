@@ -140,7 +140,7 @@ def test_ctrl_c_at_a_terminal_reaches_the_command_once(sandbox):
 
 def test_a_killed_command_has_the_status_that_a_shell_reports(sandbox):
     status, out, err = sandbox.run(
-        "run", "--quiet", "--regions", "east,west", "sh", "-c", "echo $AWS_REGION; kill -9 $$"
+        "run", "--quiet", "--regions", "east", "--regions", "west", "sh", "-c", "echo $AWS_REGION; kill -9 $$"
     )
     assert (status, out, err) == (128 + signal.SIGKILL, "east\n", "")
     assert sandbox.leftovers() == []

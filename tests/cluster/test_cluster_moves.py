@@ -172,6 +172,7 @@ def test_move_to_a_dead_node_can_be_reverted(cluster: LocalCluster, writer: Writ
         (("9", "--to", "n1,n2,n3"), "there is no partition 9"),
         (("1", "--to", "n1,n2"), "3 different nodes are needed"),
         (("1", "--to", "n1,n4,n3"), "two of the nodes are in the same AZ"),
+        (("1", "--to", "n1", "--to", "n4,n3"), "two of the nodes are in the same AZ"),
         (("1", "--to", "n1,n2,n7"), "there is no node n7"),
     ],
 )

@@ -137,3 +137,14 @@ def test_container_picks_a_free_port_for_any_busy_port_except_http() -> None:
 def test_control_api_uses_its_default_port_only_if_the_port_is_available(http_port, routers, is_unused, expected):
     first = read_settings(SHIPPED_CONFIG).routers[0].model_copy(update={"http_port": http_port})
     assert default_control_port(first, routers, is_unused) == expected
+
+
+def test_repeated_regions_accumulate_and_replace_those_of_the_variable() -> None:
+    assert parse(["--regions", "a,b", "--regions", "b,c"], "--regions x,y").options.regions == "a,b,c"
+
+
+def test_error_rate_enables_fault_injection_and_must_be_a_share() -> None:
+    options = parse(["--read-error-rate", "0.1"], "--write-error-rate=1").options
+    assert options.fault_settings == {"enabled": True, "read_error_rate": 0.1, "write_error_rate": 1}
+    for text in ("10", "1.5", "nan", "0,1", "10%"):
+        assert "must be a number from 0 to 1" in refusal(parse, ["--read-error-rate", text]).usage_message

@@ -16,6 +16,7 @@ from pathlib import Path
 import psutil
 import pytest
 import trizone
+from refusals import refused
 from table_builder import table_definition
 
 from deploy.single.health import problem
@@ -106,7 +107,7 @@ def test_tables_survive_a_kill_with_db_path_and_shared_db_flags(tmp_path: Path, 
 
 @pytest.mark.cluster
 def test_in_memory_mode_starts_with_the_seed_tables_and_deletes_all_data_on_exit(tmp_path: Path, port: int) -> None:
-    with started(tmp_path, port, f"--control-port={port + 3}") as process:
+    with started(tmp_path, port, f"--control-port={port + 3}", "--write-error-rate", "1") as process:
         read_until(process, "router r1 is serving")
         wait_until(lambda: is_open(port), timeout_s=60, what="the port to open")
         assert is_open(port + 3)
@@ -115,6 +116,8 @@ def test_in_memory_mode_starts_with_the_seed_tables_and_deletes_all_data_on_exit
         folder = ClusterFolder(tmp_path / "state" / "data")
         assert (folder.settings().durability, folder.settings().partitions.count) == ("os", 1)
         assert "CorsParams" not in read_until(process, READY_LINE)
+        with refused("ThrottlingException"):
+            client_of(f"http://{HOST}:{port}").put_item(TableName="Songs", Item=KEY)
         process.terminate()
         logged = read_until(process, "CorsParams:\t*")
         assert logged.startswith(f"Port:\t{port}\nInMemory:\ttrue\nDbPath:\tnull\nSharedDb:\tfalse\n")

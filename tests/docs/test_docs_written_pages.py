@@ -67,4 +67,5 @@ def test_every_option_is_described_in_the_cli_or_fault_reference() -> None:
     text = " ".join((generate_cli.page() + generate_faults.page()).split())
     options = [option for leaf in leaves(tree()) for option in leaf.command.params if option.opts[0].startswith("-")]
     described_in_notes = {"--data", "--json", "--one-way"}
-    assert {option.opts[0] for option in options if option.help not in text} <= described_in_notes
+    missing = {option.opts[0] for option in options if option.help.removesuffix(" Can be repeated.") not in text}
+    assert missing <= described_in_notes

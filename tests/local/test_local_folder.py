@@ -123,11 +123,14 @@ def test_fault_injection_token_is_generated_once_and_is_owner_readable_only(
 
 
 def test_fault_injection_flag_is_not_remembered_across_cluster_restarts(folder: ClusterFolder) -> None:
-    folder.remember(with_faults(folder), faults_for_one_run=True)
+    folder.remember(with_faults(folder), own_faults=FaultInjectionSettings())
     assert folder.settings().fault_injection.enabled, "for `trizone start` during that run"
     assert not folder.own_settings().fault_injection.enabled
     folder.remember(with_faults(folder))
     assert folder.own_settings().fault_injection.enabled, "the settings file enables it"
+    own = FaultInjectionSettings(enabled=True, read_error_rate=0.5)
+    folder.remember(with_faults(folder), own_faults=own)
+    assert folder.own_settings().fault_injection == own, "an option had overridden the file's rate"
 
 
 def test_cluster_id_generated_by_a_failed_startup_is_reused(folder: ClusterFolder) -> None:

@@ -1,4 +1,4 @@
-"""The settings' section `dynamodb_local` on the HTTP port."""
+"""The settings' section `dynamodb_local`."""
 
 from __future__ import annotations
 
@@ -45,3 +45,12 @@ def test_health_check_on_the_root_path_returns_400_when_emulating_dynamodb_local
 )
 def test_shared_db_mode_uses_the_default_region_of_the_cluster(text: str, expected: str) -> None:
     assert load_settings(text, "cluster.yaml").shared_region == expected
+
+
+def test_empty_parameter_list_is_rejected_as_on_aws_unless_the_setting_accepts_it(store_bench) -> None:
+    lenient = type(store_bench)(accepts_empty_parameters=True)
+    for bench in (lenient, store_bench):
+        bench.add_table("things", "pk S")
+    request = {"Statement": "SELECT * FROM things", "Parameters": []}
+    assert lenient.call("ExecuteStatement", request).response == {"Items": []}
+    assert "Value '[]' at 'parameters'" in store_bench.call("ExecuteStatement", request).error.message

@@ -11,9 +11,9 @@ from server.admin.replies import Refusal
 from server.admin.request_faults import RequestFaultBridge
 from services.interception.facts import facts_of
 from services.interception.injector import Injector
-from services.interception.rules import RuleState, parse_rule
+from services.interception.rules import RuleState, error_rate_rules, parse_rule
 from topology.base.tunables import HELD_MS
-from topology.settings.cluster import REPLICA_DELAY_MS_MAX
+from topology.settings.cluster import REPLICA_DELAY_MS_MAX, FaultInjectionSettings
 
 pytestmark = pytest.mark.unit
 
@@ -51,6 +51,10 @@ def selected(rule, requests):
         ({"kind": "error", "shapes": []}, "shapes: list should have at least 1"),
         ({"kind": "short-page", "operation": "PutItem"}, "short-page does not apply to PutItem, only to Query"),
         ({"kind": "stale-read", "index": "by_owner"}, "index does not apply to stale-read, only to index-lag"),
+        ({"kind": "error", "operation": ["PutItem", "GetItems"]}, "unknown operation 'GetItems'"),
+        ({"kind": "error", "table": []}, "table: tuple should have at least 1"),
+        ({"kind": "lost-response", "operation": "reads"}, "lost-response does not apply to reads"),
+        ({"kind": "error", "operation": "writes", "index": "by_owner"}, "writes does not read an index"),
         ({"kind": "throttle", "entries": 2}, "entries does not apply to throttle, only to unprocessed"),
     ],
 )
@@ -66,6 +70,32 @@ def test_fault_rule_counts_only_matching_requests():
     assert selected({"kind": "error", "operation": "GetItem", "count": 0}, [PUT, GET, GET]) == [1, 2]
     assert selected({"kind": "error", "shapes": [facts_of(*GET).shape]}, [PUT, GET]) == [1]
     assert selected({"kind": "error", "region": "b"}, [(*PUT, "a"), (*PUT, "b")]) == [1]
+
+
+def test_rule_with_several_names_matches_each_of_them_and_has_one_count():
+    users, scan = ("PutItem", {"TableName": "users"}), ("Scan", {"TableName": "users", "IndexName": "by_name"})
+    for names, expected in (
+        ({"operation": ["PutItem", "Scan"]}, [1, 2, 3]),
+        ({"operation": ["PutItem", "Scan"], "count": 2}, [1, 2]),
+        ({"table": ["orders", "other"]}, [0, 1]),
+        ({"index": ["by_name", "other"]}, [3]),
+    ):
+        assert selected({"kind": "error", "count": 0} | names, [GET, PUT, users, scan]) == expected
+    assert selected({"kind": "error", "count": 0, "region": ["a", "c"]}, [(*PUT, name) for name in "abc"]) == [0, 2]
+
+
+def test_error_rates_select_only_the_reads_or_the_writes_of_items():
+    reads = [GET, ("Query", {}), ("TransactGetItems", {}), ("ExecuteStatement", {"Statement": "SELECT * FROM orders"})]
+    writes = [PUT, ("BatchWriteItem", {}), ("ExecuteStatement", {"Statement": "DELETE FROM orders WHERE pk = 1"})]
+    requests = [*reads, *writes, ("DescribeTable", {"TableName": "orders"}), ("CreateTable", {}), ("GetRecords", {})]
+    rules = error_rate_rules(FaultInjectionSettings(enabled=True, read_error_rate=1, write_error_rate=1), seed=1)
+    found = {
+        name: [requests[position] for position in selected(rule.model_dump(exclude_defaults=True), requests)]
+        for name, rule in rules.items()
+    }
+    assert found == {"read-error-rate": reads, "write-error-rate": writes}
+    assert [rule.fails_every_write for rule in rules.values()] == [False, True]
+    assert error_rate_rules(FaultInjectionSettings(enabled=True), seed=1) == {}
 
 
 def test_probabilistic_fault_fires_repeatedly_and_is_reproducible_from_its_seed():

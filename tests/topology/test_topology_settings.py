@@ -16,6 +16,7 @@ from topology.settings.dax import DaxSettings
 from topology.settings.partitions import SplitSettings
 from topology.settings.regions import RegionSettings
 from topology.settings.security import KmsSettings
+from topology.settings.yaml_lines import parse
 
 pytestmark = pytest.mark.unit
 
@@ -129,8 +130,8 @@ def test_defaults_are_the_documented_ones() -> None:
         "kms": KmsSettings().model_dump(),
         "dax": DaxSettings().model_dump(),
         "capacity": CapacitySettings().model_dump(),
-        "dynamodb_local": {"shared_db": False, "reject_ping": False},
-        "fault_injection": {"enabled": False},
+        "dynamodb_local": {"shared_db": False, "reject_ping": False, "accept_empty_parameters": False},
+        "fault_injection": {"enabled": False, "read_error_rate": 0, "write_error_rate": 0},
         "logging": {"level": "info"},
     }
 
@@ -375,3 +376,20 @@ def test_settings_that_enable_encryption_stay_readable_by_older_versions() -> No
 def test_unset_vector_capacity_settings_are_not_serialized() -> None:
     written = CapacitySettings(throttling=True, vector_write_bytes=5).model_dump(mode="json")
     assert [name for name in written if name.startswith("vector")] == ["vector_write_bytes"]
+
+
+def test_error_rate_without_fault_injection_is_refused() -> None:
+    with pytest.raises(SettingsError, match="an error rate requires `enabled: true`"):
+        load_settings("fault_injection: {write_error_rate: 0.1}", "cluster.yaml")
+
+
+def test_unused_error_rates_are_omitted_from_the_settings_that_older_versions_read() -> None:
+    text = "{fault_injection: {enabled: true}, dynamodb_local: {shared_db: true}}"
+    resolved = load_settings(text, "cluster.yaml").model_dump(mode="json")
+    assert resolved["fault_injection"] == {"enabled": True}
+    assert resolved["dynamodb_local"] == {"shared_db": True, "reject_ping": False}
+
+
+def test_parsing_stops_at_the_first_value_beyond_the_limit() -> None:
+    (problem,) = parse("- 1\n" * 100 + "- [never closed", values_max=10).problems
+    assert (problem.line, problem.reason) == (11, "not valid YAML: the file has more than 10 values")

@@ -15,6 +15,9 @@ from wire.fault_rules import RulesByNode, link_rules, machine_rule
 # The values of a fault's parameters, by name.
 Arguments = Mapping[str, Any]
 TYPE_NAMES: Final = {int: "a whole number", float: "a number", bool: "true or false", str: "text"}
+# The most values of a repeatable parameter.
+NAMES_MAX: Final = 100
+REQUEST_SECONDS_MAX: Final = 86_400
 _WEEK_MS: Final = 7 * 24 * 3600 * 1000
 
 
@@ -32,6 +35,8 @@ class Parameter:
     default: Any = None
     is_required: bool = False
     choices: tuple[str, ...] = ()
+    # Whether a list of alternatives can be given instead of one value.
+    is_repeatable: bool = False
 
     @property
     def annotation(self) -> Any:
@@ -43,6 +48,8 @@ class Parameter:
             return f"one of {', '.join(self.choices)}"
         if self.maximum is not None:
             return f"{TYPE_NAMES[self.type]} from {self.minimum} to {self.maximum}"
+        if self.is_repeatable:
+            return f"{TYPE_NAMES[self.type]}, or a list"
         return TYPE_NAMES[self.type] + ("" if self.minimum is None else f", at least {self.minimum}")
 
     def checked(self, value: Any) -> Any:
@@ -51,6 +58,10 @@ class Parameter:
             if self.is_required:
                 raise InvalidFault(f"`{self.name}` is required. {self.description}")
             return self.default
+        if self.is_repeatable and isinstance(value, list | tuple) and value:
+            values = list(dict.fromkeys(replace(self, is_repeatable=False).checked(one) for one in value))
+            # Routers of older versions accept only one value.
+            return values if len(values) > 1 else values[0]
         if not (
             type(value) in ((int, float) if self.type is float else (self.type,))
             and (not self.choices or value in self.choices)
@@ -153,10 +164,10 @@ KINDS: Final = (
 )
 _REQUEST_PARAMETERS: Final = (
     Parameter("kind", str, "What happens to the request.", is_required=True, choices=KINDS),
-    Parameter("operation", str, "Select only this operation, such as PutItem."),
-    Parameter("table", str, "Select only requests that use this table."),
-    Parameter("index", str, "Select only reads of this index."),
-    Parameter("region", str, "Select only requests to this region."),
+    Parameter("operation", str, "Select this operation, such as PutItem, or `reads` or `writes`.", is_repeatable=True),
+    Parameter("table", str, "Select requests that use this table.", is_repeatable=True),
+    Parameter("index", str, "Select reads of this index.", is_repeatable=True),
+    Parameter("region", str, "Select requests to this region.", is_repeatable=True),
     Parameter("skip", int, "Number of matching requests to let through first.", 0, default=0),
     Parameter("count", int, "Number of faults per router; 0 is no limit (default: 1, or 0 with a probability).", 0),
     Parameter("probability", float, "Chance that a matching request fails; above 0.", 0, 1),
@@ -167,7 +178,7 @@ _REQUEST_PARAMETERS: Final = (
     Parameter("error", str, "error: its code.", default="InternalServerError"),
     Parameter("delay_ms", int, "delay: its length in milliseconds.", 1, 60_000, default=1000),
     Parameter("close", bool, "lost-response: close the connection.", default=False),
-    replace(FOR, default=600.0),
+    Parameter("for", float, "Duration in seconds; 0 is until it is cleared.", 0, REQUEST_SECONDS_MAX, default=600.0),
 )
 _MS: Final = Parameter("ms", int, "Delay in milliseconds.", 1, 60_000, is_required=True)
 _JITTER: Final = Parameter("jitter_ms", int, "Maximum random extra delay in milliseconds.", 0, 30_000, default=0)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from functools import lru_cache
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, Self
 
 from pydantic import (
     BaseModel,
@@ -16,6 +16,7 @@ from pydantic import (
     Field,
     StringConstraints,
     ValidationError,
+    model_validator,
 )
 from pydantic_core import ErrorDetails, PydanticCustomError
 
@@ -205,10 +206,20 @@ class StreamSettings(Section):
     when_full: Literal["throttle", "trim"] = "throttle"
 
 
-class FaultInjectionSettings(Section):
+class FaultInjectionSettings(ExtendedSection):
     """Whether nodes accept fault injection commands (node.faults). Never enable this in production."""
 
     enabled: bool = False
+    read_error_rate: Annotated[float, Field(ge=0, le=1)] = 0
+    write_error_rate: Annotated[float, Field(ge=0, le=1)] = 0
+
+    newer_keys = ("read_error_rate", "write_error_rate")
+
+    @model_validator(mode="after")
+    def _rates_take_effect(self) -> Self:
+        if (self.read_error_rate or self.write_error_rate) and not self.enabled:
+            raise ValueError("an error rate requires `enabled: true`")
+        return self
 
 
 class LoggingSettings(Section):

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 from typing import Final
 
-from topology.settings.values import Section
+from topology.settings.values import ExtendedSection
 
 # The default region of the commands and the console, so that they need no --region.
 SHARED_REGION: Final = "us-east-1"
 
 
-class DynamoDbLocalSettings(Section):
+class DynamoDbLocalSettings(ExtendedSection):
     """The `dynamodb_local` section, which the single-container image (deploy.single) sets."""
 
     shared_db: bool = False
     reject_ping: bool = False
+    accept_empty_parameters: bool = False
+
+    newer_keys = ("accept_empty_parameters",)

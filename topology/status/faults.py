@@ -54,7 +54,7 @@ class Part(NamedTuple):
     process: str
     id: str
     text: str
-    ms_left: int
+    ms_left: int | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,7 +124,7 @@ def rule_faults(network: Network, by_node: Mapping[str, Iterable[pb.ActiveFault]
         if sides.is_two_way and kind == "cut":
             is_single = len(links) == 2
             text = f"the link {sides.where} is cut" if is_single else f"{sides.near} is cut off from {sides.far}"
-        ms_left = max(part.ms_left for part in parts)
+        ms_left = max(part.ms_left or 0 for part in parts)
         yield ActiveFault(fault_id, kind, text, ms_left, sides.victims, tuple(sorted(links)), tuple(parts))
 
 
