@@ -258,7 +258,7 @@ def test_invalid_arguments_are_explained_and_leave_the_cluster_usable(trizone_cl
         "no two regions have tables": lambda: trizone_cluster.cut_region("us-west-2"),
         "trizone_regions": lambda: trizone_cluster.lose_region("us-east-1"),
         "seconds must be a number from 0.001 to 600, not 5000": lambda: trizone_cluster.stale_reads(5000),
-        r"must be at most(.|\n)*fix the error": lambda: trizone_cluster.throttle("x" * (1 << 20)),
+        r"larger than 1 MiB(.|\n)*fix the error": lambda: trizone_cluster.throttle("x" * (1 << 20)),
     }
     for message, mistake in mistakes.items():
         with pytest.raises(TrizoneError, match=message):
@@ -272,7 +272,7 @@ def test_boto3_clients_redirected_to_the_test_cluster_keep_tcp_nodelay(trizone_c
     client, pools = trizone_cluster.client_for(config=NO_RETRIES), []
     client.meta.events.register("after-call", lambda http_response, **_: pools.append(http_response.raw._pool))
     client.list_tables()
-    assert (socket.IPPROTO_TCP, socket.TCP_NODELAY, 1) in pools[0].conn_kw["socket_options"]
+    assert pools[0].pool.queue[-1].sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
 
 
 def test_threads_can_share_the_fixture(trizone_cluster: Cluster) -> None:

@@ -126,6 +126,12 @@ def test_explore_finds_a_race_condition_in_code_that_uses_aioboto3(python, serve
     assert "counter.py:3: PutItem on orders overwrote the change of a concurrent call" in output, output
 
 
+def test_aioboto3_reaches_the_cluster_while_connections_are_blocked(python, server, project):
+    (project / "conftest.py").write_text("import socket\nsocket.socket.connect = lambda *_: 1 / 0")
+    output = run([python, "-m", "pytest", "-q", "-k", "from_the_seed"], project, f"{server}:/usr/bin:/bin")
+    assert "4 passed" in output, output
+
+
 def test_two_xdist_workers_can_share_an_external_secure_cluster(python, server, project):
     command = f'TRIZONE_CONNECT="$TRIZONE_CONTROL_URL" {python} -m pytest -q -n 2 -o trizone_secure=true'
     output = run([server / "trizone", "run", "--secure", "--", "sh", "-c", command], project)

@@ -23,13 +23,18 @@ def installed(module: str) -> Any:
         return None
 
 
-def require_botocore(oldest: tuple[int, ...]) -> None:
-    """Raise InvalidUsage if the project has a botocore before `oldest`, the first version with what the caller uses."""
+def is_botocore_before(*release: int) -> bool:
     version = getattr(installed("botocore"), "__version__", None)
-    if version and tuple(map(int, re.findall(r"\d+", version))) < oldest:
+    return version is not None and tuple(map(int, re.findall(r"\d+", version))) < release
+
+
+def require_botocore(*oldest: int) -> None:
+    """Raise InvalidUsage if the project has a botocore before `oldest`, the first version with what the caller uses."""
+    __tracebackhide__ = True
+    if is_botocore_before(*oldest):
         raise InvalidUsage(
-            f"botocore {version} is too old: Trizone cannot redirect its requests\n"
-            "next: install boto3 and botocore 1.34 or later, as with `pip install 'boto3>=1.34'`"
+            f"botocore {installed('botocore').__version__} is too old: Trizone needs {'.'.join(map(str, oldest))} or "
+            "later\nnext: run `pip install --upgrade boto3`, or upgrade aiobotocore if the project uses it"
         )
 
 

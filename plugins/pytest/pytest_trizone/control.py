@@ -10,11 +10,12 @@ import time
 from base64 import b64encode
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
-from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
+from http.client import HTTPConnection, HTTPException, HTTPResponse
 from typing import Any, Final
 from urllib.parse import unquote, urlsplit
 
 from .errors import InvalidUsage, TrizoneError, error_of
+from .sockets import connect
 
 CONNECT_TIMEOUT_S: Final = 10.0
 # The server has shorter limits for each of its steps, with better error messages.
@@ -25,6 +26,11 @@ WHERE_IT_IS: Final = (
     "The container serves the control API on port 8999, which must be published, and `trizone up --temporary` prints "
     "its URL."
 )
+
+
+class _Connection(HTTPConnection):
+    # pook replaces this method of the base class during a test.
+    request = HTTPConnection.request
 
 
 class Server:
@@ -54,16 +60,16 @@ class Server:
         if url.password is not None:
             login = f"{unquote(url.username or '')}:{unquote(url.password)}"
             headers["Authorization"] = f"Basic {b64encode(login.encode()).decode()}"
-        connection = self._take_idle() or (
-            HTTPSConnection(url.hostname or "", url.port, timeout=CONNECT_TIMEOUT_S, context=self._tls)
-            if self._tls
-            else HTTPConnection(url.hostname or "", url.port, timeout=CONNECT_TIMEOUT_S)
-        )
+        connection = self._take_idle() or _Connection(url.hostname or "", url.port or (443 if self._tls else 80))
         with ExitStack() as cleanup:
             cleanup.callback(connection.close)
             with self.reaching():
                 if connection.sock is None:
-                    connection.connect()
+                    connection.sock = connect(connection.host, connection.port, CONNECT_TIMEOUT_S)
+                    if self._tls:
+                        if ssl.SSLSocket.__module__.startswith("httpretty"):
+                            raise InvalidUsage("HTTPretty breaks TLS connections\nnext: unset trizone_secure")
+                        connection.sock = self._tls.wrap_socket(connection.sock, server_hostname=connection.host)
                 connection.sock.settimeout(RESPONSE_TIMEOUT_S if body is not None else CONNECT_TIMEOUT_S)
                 connection.request(method, url.path.rstrip("/") + path, body, headers)
                 response = connection.getresponse()

@@ -10,6 +10,7 @@ Requests are signed as root, unless the cluster checks signatures and the client
 
 from __future__ import annotations
 
+import asyncio
 import os
 import secrets
 import socket
@@ -22,22 +23,57 @@ from weakref import WeakKeyDictionary, WeakValueDictionary
 
 import pytest
 from botocore import UNSIGNED  # type: ignore[import-untyped]
+from botocore.awsrequest import AWSHTTPConnection, AWSHTTPSConnection  # type: ignore[import-untyped]
 from botocore.client import BaseClient  # type: ignore[import-untyped]
 from botocore.credentials import Credentials, RefreshableCredentials  # type: ignore[import-untyped]
 from botocore.endpoint import Endpoint  # type: ignore[import-untyped]
+from botocore.exceptions import HTTPClientError  # type: ignore[import-untyped]
 from botocore.httpsession import URLLib3Session  # type: ignore[import-untyped]
 from botocore.session import Session  # type: ignore[import-untyped]
+from urllib3.exceptions import ConnectTimeoutError, NewConnectionError
 
 from .addresses import Addresses
 from .callers import CALLER_HEADER, INVOCATION_ID, Callers
-from .clients import installed
+from .clients import installed, is_botocore_before
 from .races.stepping import CURRENT, complete
 from .races.tables import IS_INTERNAL
+from .sockets import connect, is_guarded
 
 SERVICES: Final = ("dynamodb", "dynamodbstreams")
 # Beyond this number, the oldest pool is evicted. It closes its connections when its last request has ended.
 POOLS_MAX: Final = 16
 KEYS_CACHED_MAX: Final = 256
+
+
+def _new_socket(connection: Any) -> socket.socket:
+    try:
+        return connect(connection.host, connection.port, connection.timeout)
+    except TimeoutError as error:
+        raise ConnectTimeoutError(connection, str(error)) from error
+    except OSError as error:
+        raise NewConnectionError(connection, str(error)) from error
+
+
+# The classes of the connections to the cluster, by scheme. They bypass the tools that block or record the network.
+_UNGUARDED: Final = {
+    scheme: type(base.__name__, (base,), {"_new_conn": _new_socket})
+    for scheme, base in (("http", AWSHTTPConnection), ("https", AWSHTTPSConnection))
+}
+
+
+def _send_unguarded(send: Callable[[Any, Any], Any], connections: Any, request: Any) -> Any:
+    # Each pool serves one host and port.
+    pool = connections._manager.connection_from_url(request.url)
+    pool.ConnectionCls = _UNGUARDED[pool.scheme]
+    try:
+        return send(connections, request)
+    except HTTPClientError as error:
+        # Network errors have subclasses. The base class wraps a foreign exception, such as that of a mock.
+        if type(error) is not HTTPClientError:
+            raise
+        hint = f"if the test mocks HTTP, exempt the cluster's host, as with pook.enable_network({pool.host!r})"
+        hint += ". HTTPretty and Mocket need a cluster without trizone_secure" if pool.scheme == "https" else ""
+        raise HTTPClientError(error=f"{error.kwargs['error']}\nnext: {hint}") from error
 
 
 def _note_endpoint(client: Any, arguments: dict[str, Any]) -> Any:
@@ -71,6 +107,8 @@ class Redirect:
         self._bypassed: WeakValueDictionary[int, Any] = WeakValueDictionary()
         # A client's own connections may use a proxy, and do not trust the cluster's certificate.
         self._connections = connections
+        # An older botocore expects no endpoint properties.
+        self._route_length = 2 if is_botocore_before(1, 33, 2) else 3
         self._patches = pytest.MonkeyPatch()
         try:
             self._patch_botocore()
@@ -115,7 +153,11 @@ class Redirect:
 
         def send_on(connections: Any, request: Any) -> Any:
             endpoint = self._bypassed.get(id(connections))
-            return send_directly(connections, request) if endpoint is None else send_request(endpoint, request)
+            if endpoint is not None:
+                return send_request(endpoint, request)
+            if self._is_endpoint("/".join(request.url.split("/")[:3])):
+                return _send_unguarded(send_directly, connections, request)
+            return send_directly(connections, request)
 
         self._patches.setattr(URLLib3Session, "send", send_on)
         self._patches.setattr(Endpoint, "_send", send_request)
@@ -128,6 +170,7 @@ class Redirect:
         endpoint_type = installed("aiobotocore.endpoint").AioEndpoint
         create, resolve, send = session_type._create_client, client_type._resolve_endpoint_ruleset, endpoint_type._send
         credentials_type = installed("aiobotocore.credentials").AioCredentials
+        response_type = installed("aiobotocore.awsrequest").AioAWSResponse
 
         async def create_client(session: Any, *more: Any, **named: Any) -> Any:
             return _note_endpoint(await create(session, *more, **named), named)
@@ -145,6 +188,14 @@ class Redirect:
             config, own = self._configs.get(endpoint), endpoint.http_session
             if config is not None:
                 await self._before_send(endpoint, request, blocks=False)
+                # aiohttp and httpx cannot be given a socket that the guard does not see.
+                if is_guarded() and asyncio._get_running_loop():
+                    sent = await asyncio.to_thread(self._connections_of(endpoint).send, request)
+                    # aiobotocore 2 reads the headers from here.
+                    sent.raw.raw_headers = [(name.encode(), value.encode()) for name, value in sent.headers.items()]
+                    response = response_type(sent.url, sent.status_code, sent.headers, sent.raw)
+                    response._content = sent.content
+                    return response
             is_tls = request.url.startswith("https:")
             if config is None or not (is_tls or own._proxy_config.proxy_url_for(request.url)):
                 return await send(endpoint, request)
@@ -174,7 +225,7 @@ class Redirect:
             if origin and origin.call and self._callers.before_request:
                 await self._callers.before_request(origin.call, blocks=blocks)
 
-    def _route(self, client: Any, operation: Any, params: Any) -> tuple[str, dict[str, str], dict[str, str]] | None:
+    def _route(self, client: Any, operation: Any, params: Any) -> tuple[Any, ...] | None:
         """Return the redirected URL, extra headers and properties, or None if the client is for another service."""
         if client.meta.service_model.service_name not in SERVICES:
             return None
@@ -183,7 +234,7 @@ class Redirect:
             call.on_parameters(operation.name, params)
         self._configs[client._endpoint] = client.meta.config
         endpoints, own = self._addresses.endpoints_of(client.meta.region_name), client.meta.endpoint_url
-        return own if own in endpoints else endpoints[0], {}, {}
+        return (own if own in endpoints else endpoints[0], {}, {})[: self._route_length]
 
     def _choose_credentials(self, client: Any, request_context: dict[str, Any], credentials_type: Any) -> None:
         is_redirected = client.meta.service_model.service_name in SERVICES
@@ -207,8 +258,10 @@ class Redirect:
             self._own_credentials.clear()
 
     def _names_cluster(self, client: Any) -> bool:
-        given = getattr(client.meta, "trizone_given_endpoint", "")
-        return any(given in endpoints for endpoints in self._addresses.endpoints.values())
+        return self._is_endpoint(getattr(client.meta, "trizone_given_endpoint", ""))
+
+    def _is_endpoint(self, url: str) -> bool:
+        return any(url in endpoints for endpoints in self._addresses.endpoints.values())
 
     def _keeps_credentials(self, client: Any) -> bool:
         if not self._addresses.checks_signatures:
@@ -234,8 +287,6 @@ class Redirect:
                     verify=self._addresses.ca_file or True,
                     timeout=(config.connect_timeout, config.read_timeout),
                     max_pool_connections=config.max_pool_connections,
-                    # botocore sends headers and body separately, so Nagle's algorithm would add 40 ms to each request.
-                    socket_options=[(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)],
                 )
             return self._connections[key]
 

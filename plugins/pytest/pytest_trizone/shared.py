@@ -125,7 +125,7 @@ class SharedCluster:
         """Redirect the clients of this process. `on_request` gets each request's region, and can refuse it."""
         if not self._clients.has_botocore:
             return None
-        require_botocore((1, 29))
+        require_botocore(1, 29)
         from .redirect import Redirect
 
         def knows_key(access_key: str, token: str) -> bool:

@@ -311,7 +311,7 @@ def hooks_for(config: pytest.Config, lifecycle: Lifecycle) -> Replay | Explorer:
     for name in ("trizone_repeats", "trizone_watching"):
         read_ini(config, name, pytest.UsageError)
     try:
-        require_botocore((1, 33, 2))
+        require_botocore(1, 33, 2)
         return Explorer(config, lifecycle) if token is None else Replay(lifecycle, Injection.parse(token))
     except ValueError as error:
         raise pytest.UsageError(f"--trizone-replay: {error}") from None
