@@ -1,9 +1,8 @@
 // The jest environment. Jest loads it once for each worker and outside the sandbox of the test files, so it can own the
 // worker's cluster, and neither fake timers nor hook timeouts apply to it.
 
-const node = require("jest-environment-node");
-const { version } = require("jest-environment-node/package.json");
 const { withExploration } = require("./lib/exploring.js");
+const { NodeEnvironment, version } = require("./lib/node-environment.js");
 const { settingsOf } = require("./lib/options.js");
 const { Server } = require("./lib/server.js");
 const { Session } = require("./lib/session.js");
@@ -68,4 +67,4 @@ const withSession = (Base) =>
 /** @param {new (config: any, context: any) => any} Base */
 const withTrizone = (Base) => withExploration(withSession(Base));
 
-module.exports = Object.assign(withTrizone(node.TestEnvironment ?? node), { withTrizone });
+module.exports = Object.assign(withTrizone(NodeEnvironment), { withTrizone });

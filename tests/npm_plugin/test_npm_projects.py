@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 import socket
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -85,8 +86,24 @@ def test_suites_written_for_jest_dynamodb_and_jest_dynalite_pass(
 ) -> None:
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
+    # Under Yarn's Plug'n'Play, only jest itself can find this package.
+    (project.path / "node_modules" / "jest-environment-node").unlink()
     common = {"testRegex": f"presets/{suite}.test", "testTimeout": 60_000, "transform": {}}
     project.run("jest", "--config", json.dumps(config | common), PORT=str(port))
+
+
+def test_server_can_read_the_settings_of_the_presets_under_yarn(project: Project, package: Path) -> None:
+    yarn = (project.path / "node_modules" / ".bin" / "yarn").resolve()
+    directory = project.path.with_name("yarn")
+    directory.mkdir()
+    (directory / "package.json").write_text(json.dumps({"devDependencies": {"trizone-test": f"file:{package}"}}))
+    settings = dict.fromkeys(("NETWORK", "TELEMETRY", "IMMUTABLE_INSTALLS"), "false")
+    environment = project.environment | {f"YARN_ENABLE_{name}": value for name, value in settings.items()}
+    environment["YARN_GLOBAL_FOLDER"] = str(project.temporary / "yarn")
+    subprocess.run([yarn, "install"], cwd=directory, env=environment, check=True)
+    code = 'require(require.resolve("trizone-test").replace("index.js", "lib/options.js")).presetOptions({}).config'
+    config = subprocess.check_output([yarn, "node", "-p", code], cwd=directory, env=environment, text=True)
+    assert Path(config.strip()).is_file()
 
 
 def test_type_declarations_type_check_against_usage_examples(project: Project) -> None:

@@ -42,7 +42,7 @@ module.exports = class extends Environment {
     if (!file) throw new TrizoneError(`${directory} has no jest-dynalite-config.js, .cjs or .ts`);
     await super.setup();
     const session = this.global[Symbol.for("trizone-test")];
-    await session.listen(port);
+    await session.listen(port, `basePort in ${file}`);
     this.global[Symbol.for("trizone-test/tables")] = (/** @type {unknown} */ load) => session.resetTo(file, load);
     // jest-dynalite's `withDb` and `startDb` start dynalite on the same port. Move it to one that no client uses.
     http.Server.prototype.listen = function (/** @type {any[]} */ ...args) {

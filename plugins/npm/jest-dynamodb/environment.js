@@ -1,6 +1,6 @@
 // Jest's node environment, which also reports its tests to `trizone explore`.
 
-const node = require("jest-environment-node");
 const { withExploration } = require("../lib/exploring.js");
+const { NodeEnvironment } = require("../lib/node-environment.js");
 
-module.exports = withExploration(node.TestEnvironment ?? node);
+module.exports = withExploration(NodeEnvironment);

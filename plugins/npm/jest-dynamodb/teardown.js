@@ -1,3 +1,4 @@
-// Frees the port. The cluster ends with jest's process, so that watch mode can reuse it.
+// Frees the port, or deletes the tables from another server. The cluster ends with jest's process, so that watch
+// mode can reuse it.
 
-module.exports = async () => Reflect.get(process, Symbol.for("trizone-test/preset"))?.restore();
+module.exports = async () => Reflect.get(process, Symbol.for("trizone-test/preset"))?.();

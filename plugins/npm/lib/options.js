@@ -85,6 +85,7 @@ function settingsOf(options, root, env) {
  */
 function presetOptions(options, reportsTests = true) {
   const isRunning = options.connect ?? (process.env.TRIZONE_CONNECT && !(process.env.TRIZONE_EXPLORER && reportsTests));
+  // The server reads this file, so `preferUnplugged` in package.json keeps Yarn from leaving it in a zip archive.
   return isRunning ? options : { config: path.join(__dirname, "dynamodb-local.yaml"), ...options };
 }
 

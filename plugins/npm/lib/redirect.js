@@ -47,15 +47,16 @@ function trust(ca) {
 
 /**
  * Forwards the connections of one address to a router.
- * @param {{hostname: string, port: string | number}} from @param {URL} next
+ * @param {{hostname: string, port: string | number}} from @param {URL} next @param {string} [setting] changes the port
  */
-async function forward(from, next) {
+async function forward(from, next, setting) {
   const server = net.createServer({ noDelay: true }, (client) => {
     const router = net.connect({ host: next.hostname, port: Number(next.port), noDelay: true });
     pipeline(client.unref(), router.unref(), client, () => {});
   });
   await once(server.listen(Number(from.port), from.hostname).unref(), "listening").catch((error) => {
-    throw new TrizoneError(`cannot serve the cluster on port ${from.port}: ${error.message}`);
+    const hint = `stop the program that uses the port, or ${setting ? `change ${setting}` : "run the tests again"}`;
+    throw new TrizoneError(`cannot serve the cluster on port ${from.port}: ${error.message}`, hint);
   });
   if (forwarders.push(server) > FORWARDERS_MAX) forwarders.shift()?.close();
   return () => void server.close();

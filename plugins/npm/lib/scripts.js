@@ -34,7 +34,7 @@ function marshal(value, name) {
 }
 
 /**
- * The configuration that a script exports, and its elements of the `seed` argument of `reset`.
+ * The configuration that a script exports, its tables with their `items`, and its elements of the `seed` argument of `reset`.
  * @param {string} file @param {(file: string) => unknown} load
  */
 async function evaluate(file, load = require) {
@@ -46,15 +46,16 @@ async function evaluate(file, load = require) {
     const listed = await resultOf(config?.tables ?? (config?.basePort && []));
     if (!Array.isArray(listed)) throw new Error("it must export an object with a list named tables");
     const tables = listed.map(({ data, ...table }) => table);
-    const items = listed
-      .filter(({ data }) => data && data.length !== 0)
-      .map(({ TableName, data }) => {
-        const rows = marshal(data, `${TableName}.data`).L?.map((/** @type {any} */ row) => row.M);
-        if (!rows?.every(Boolean)) throw new Error(`${TableName}.data must be a list of objects`);
-        return { [`${TableName}.json`]: base64(JSON.stringify({ Items: rows })) };
-      });
+    const filled = listed.map(({ data, ...table }) => {
+      const items = marshal(data || [], `${table.TableName}.data`).L?.map((/** @type {any} */ row) => row.M);
+      if (!items?.every(Boolean)) throw new Error(`${table.TableName}.data must be a list of objects`);
+      return { ...table, items };
+    });
+    const files = filled
+      .filter(({ items }) => items.length)
+      .map(({ TableName, items }) => ({ [`${TableName}.json`]: base64(JSON.stringify({ Items: items })) }));
     const definitions = { [`${path.basename(file)}.json`]: base64(JSON.stringify({ tables })) };
-    return { config, seed: tables.length ? [definitions, ...items] : [] };
+    return { config, tables: filled, seed: tables.length ? [definitions, ...files] : [] };
   } catch (/** @type {any} */ error) {
     throw new TrizoneError(`${file}: cannot read the seed: ${error?.message ?? error}`, "", 400);
   }

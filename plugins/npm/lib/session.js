@@ -73,9 +73,10 @@ class Session {
     }
   }
 
-  /** Also serves the cluster on a fixed port. @param {number | string} port */
-  async listen(port, host = "localhost") {
-    this.#undo.push(await forward({ hostname: host === "localhost" ? "127.0.0.1" : host, port }, this.#routers()[0]));
+  /** Also serves the cluster on a fixed port. @param {number | string} port @param {string} setting its origin */
+  async listen(port, setting, host = "localhost") {
+    const hostname = host === "localhost" ? "127.0.0.1" : host;
+    this.#undo.push(await forward({ hostname, port }, this.#routers()[0], setting));
   }
 
   /** Evaluates a script only once. @param {string} file @param {(file: string) => unknown} [load] */
