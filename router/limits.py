@@ -190,6 +190,10 @@ COUNT_WAITERS_MAX = 512
 SMALL_COUNT_ITEMS_MAX = 5_000
 SMALL_COUNT_BYTES_MAX = 8 * 1024 * 1024
 SMALL_COUNT_PAGES_MAX = 256
+# After a count of a small table, the next one waits 1 ms for each of these amounts, which is several times what they
+# cost. Constant polling therefore slows the poller and not the writers.
+SMALL_COUNT_ITEMS_PER_MS = 100
+SMALL_COUNT_BYTES_PER_MS = 128 * 1024
 # The minimum time between the starts of two counts of any other table, in ms and as a multiple of the last count's
 # duration. Even with constant polling, a large table is therefore counted at most a tenth of the time.
 COUNT_INTERVAL_MS_MIN = 2_000

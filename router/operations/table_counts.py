@@ -4,8 +4,8 @@ Counts are not persisted, and writes do not update them, so restarts, failovers,
 affect their accuracy. Replicas return pages without items, as for Select=COUNT. A table is counted only on request, and
 a large one only for a small fraction of the time. If counting is slow, the caller gets the previous counts.
 
-Invariant: unless counting is slow or fails, the counts of a small table include every write that was acknowledged
-before the request.
+Invariant: the counts of a small table include every write that was acknowledged before the request, unless counting is
+slow or fails, or a replica delay makes eventually consistent reads stale.
 """
 
 from __future__ import annotations
@@ -46,6 +46,14 @@ class _LastCount(NamedTuple):
         """Whether enough time has passed to start another count."""
         rest_s = max(limits.COUNT_INTERVAL_MS_MIN / 1000, self.took_s * limits.COUNT_REST_FACTOR)
         return self.is_small or now_s - self.begun_s >= rest_s
+
+    def rest_ms(self, now_s: float) -> int:
+        """Return how much longer the next count of a small table must wait."""
+        rest_ms = sum(
+            items / limits.SMALL_COUNT_ITEMS_PER_MS + size_bytes / limits.SMALL_COUNT_BYTES_PER_MS
+            for items, size_bytes in self.counts.values()
+        )
+        return max(0, int(rest_ms - (now_s - self.begun_s - self.took_s) * 1000)) if self.is_small else 0
 
     @property
     def takes_too_long(self) -> bool:
@@ -151,7 +159,7 @@ class TableCounts:
             return
         waiters = None
         if (run := self._runs.get(table.table_id)) is not None:
-            run.table, waiters = table, run.latecomers
+            run.table, waiters = table, run.latecomers if run.pages or run.in_flight else run.waiters
         elif (run := self._begin(table)) is not None:
             waiters = run.waiters
         if waiters is None or len(waiters) >= limits.COUNT_WAITERS_MAX or (known is not None and known.takes_too_long):
@@ -200,9 +208,18 @@ class TableCounts:
         partitions = self._copy.partition_map
         if partitions is None or len(self._runs) >= limits.COUNTED_TABLES_MAX:
             return None
-        run = self._runs[table.table_id] = _Run(table, partitions, self._clock.monotonic())
-        self._turns.append(run)
+        now_s, known = self._clock.monotonic(), self._known.get(table.table_id)
+        rest_ms = 0 if known is None else known.rest_ms(now_s)
+        run = self._runs[table.table_id] = _Run(table, partitions, now_s + rest_ms / 1000)
+        if rest_ms:
+            self._port.call_later(rest_ms, lambda: self._rest_ended(run))
+        else:
+            self._turns.append(run)
         return run
+
+    def _rest_ended(self, run: _Run) -> None:
+        self._turns.append(run)
+        self._submit_pages()
 
     def _submit_pages(self) -> None:
         while self._turns and self._busy < limits.COUNT_PAGES_AT_ONCE_MAX:

@@ -100,6 +100,21 @@ def test_requests_that_arrive_during_a_count_of_a_small_table_share_the_next_cou
     assert len(bench.served) == 2 * len(bench.partitions)
 
 
+def test_polling_a_small_table_waits_in_proportion_to_its_size_and_is_still_current(bench: Any) -> None:
+    for number in range(10 * limits.SMALL_COUNT_ITEMS_PER_MS):
+        bench.store("things", item(number, v={"S": ""}))
+    count = count_and_size(bench)[0]
+    bench.served.clear()
+    first = bench.call("DescribeTable", {"TableName": "things"})
+    bench.pass_ms(9)
+    bench.store("things", item(count))
+    second = bench.call("DescribeTable", {"TableName": "things"})
+    assert bench.served == []
+    bench.pass_ms(2)
+    bench.run()
+    assert [call.response["Table"]["ItemCount"] for call in (first, second)] == [count + 1] * 2
+
+
 def test_request_that_waits_for_the_next_count_gets_the_last_one_in_time(bench: Any) -> None:
     bench.store("things", item(1))
     _, later = (bench.dispatch("DescribeTable", {"TableName": "things"}) for _ in range(2))
