@@ -13,6 +13,7 @@ FRAMING_BYTES_MAX: Final = 32 * 1024
 
 _ABSOLUTE_FORM: Final = re.compile(r"https?://(?:[^/?@]*@)?([^/?]*)/?", re.IGNORECASE)
 _CHUNK_SIZE: Final = re.compile(rb"([0-9A-Fa-f]++)[ \t]*+(?:;[^\r\0]*+)?\r\n")
+_NEXT_CHUNK: Final = re.compile(rb"\r\n([1-9A-Fa-f][0-9A-Fa-f]{0,3})\r\n").match
 _TRAILER: Final = re.compile(rb"[!-9;-~]++:[^\r\0]*+\r\n")
 
 
@@ -53,6 +54,12 @@ class ChunkDecoder:
                 self._content_left -= end - start
                 self._framing_bytes = 0
                 continue
+            if self._follows_content and not self._line:
+                # A client may send a chunk for each byte, so take complete, plain chunks in a tight loop.
+                while (found := _NEXT_CHUNK(data, end)) and (stop := found.end() + int(found[1], 16)) <= len(data):
+                    content.append(data[found.end() : (end := stop)])
+                if end > start:
+                    continue
             end = data.find(b"\n", start) + 1 or len(data)
             self._line += data[start:end]
             self._framing_bytes += end - start
