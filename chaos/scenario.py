@@ -36,6 +36,7 @@ from topology.settings.yaml_lines import Path as KeyPath
 
 FOLDER = Path(__file__).with_name("scenarios")
 SECONDS_MAX = 3600
+ADDED_NODES_MAX = 200
 # The sections of cluster.yaml that a scenario may override. The target defines the processes and their addresses.
 SETTINGS = frozenset(ClusterSettings.model_fields) - {"cluster", "nodes", "routers"}
 
@@ -401,10 +402,12 @@ def _requests(document: Document, scenario: Scenario) -> list[Problem]:
 
 
 def _membership(document: Document, scenario: Scenario) -> list[Problem]:
-    """Find the `remove_node` and `lose_node` steps that could never finish, in an otherwise valid scenario."""
+    """Find the changes of membership that could never finish, in an otherwise valid scenario."""
     replace_after_ms = MembershipSettings.model_validate(scenario.settings.get("membership") or {}).replace_after_ms
     spare = sum(fault.times for fault in scenario.faults if isinstance(fault, AddNode))
     wrong: list[tuple[KeyPath, str]] = []
+    if spare > ADDED_NODES_MAX:
+        wrong.append((("faults",), f"a scenario can add at most {ADDED_NODES_MAX} nodes, not {spare:,}"))
     for number, fault in enumerate(scenario.faults):
         if isinstance(fault, RemoveNode | LoseNode):
             spare -= fault.times

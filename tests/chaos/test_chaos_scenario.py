@@ -184,3 +184,8 @@ def test_local_and_docker_compose_clusters_use_the_same_leader_placement(
 def test_every_fault_has_a_docstring() -> None:
     for name, kind in FAULTS.items():
         assert kind.__doc__, name
+
+
+def test_scenario_that_adds_too_many_nodes_is_refused_before_it_is_rehearsed() -> None:
+    (problem,) = problems(with_faults("add_node, times: 201, every: 0.01, at: 1"))
+    assert problem.endswith("a scenario can add at most 200 nodes, not 201")

@@ -1158,3 +1158,9 @@ def test_requests_get_distinct_ids_even_if_a_test_freezes_uuid4(tmp_path):
 def test_test_code_is_recognized_by_its_path(path):
     assert is_test_path(path)
     assert not is_test_path(path.replace("test", "contest").replace("spec", "inspect"))
+
+
+def test_oversized_file_of_accepted_findings_is_refused(tmp_path):
+    (file := tmp_path / "accepted.txt").write_text("#" * (1 << 20) + "\n")
+    with pytest.raises(InvalidUsage, match="larger than 1 MiB"):
+        read_accepted(file, may_be_missing=True)

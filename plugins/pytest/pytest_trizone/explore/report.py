@@ -17,6 +17,7 @@ from .findings import Finding, Problem, Verdict, labelled
 from .injections import KINDS, LIMIT_BEFORE_FILTER
 
 ACCEPTED_FILE: Final = "trizone-accepted.txt"
+ACCEPTED_BYTES_MAX: Final = 1 << 20
 OUT_OF_TIME: Final = "after the end of the budget or an interruption"
 _BAR_WIDTH: Final = 30
 # The number of similar results that the text shows, except for findings
@@ -38,7 +39,10 @@ _SECTIONS: Final = {
 def read_accepted(path: Path, *, may_be_missing: bool) -> frozenset[str]:
     """Return the names (Finding.name) in the file of accepted findings. Raises InvalidUsage."""
     try:
-        text = path.read_text(encoding="utf-8-sig")
+        with path.open("rb") as file:
+            if len(data := file.read(ACCEPTED_BYTES_MAX + 1)) > ACCEPTED_BYTES_MAX:
+                raise OSError(f"the file is larger than {ACCEPTED_BYTES_MAX >> 20} MiB")
+        text = data.decode("utf-8-sig")
     except (OSError, UnicodeError) as error:
         if may_be_missing and isinstance(error, FileNotFoundError):
             return frozenset()
