@@ -31,7 +31,11 @@ def throttle(
     frozen: Annotated[bool, typer.Option("--frozen", help="Never refill the units of --left.")] = False,
     indexes: Annotated[
         list[str] | None,
-        typer.Option("--index", metavar="NAME", help="Apply --left to this one global index instead of the table."),
+        typer.Option(
+            "--index",
+            metavar="NAME",
+            help="Apply --left to this global index, not the table. Cannot be repeated.",
+        ),
     ] = None,
     setting: SettingOption = False,
     regions: Annotated[

@@ -217,13 +217,15 @@ class Controller:
 
     # --- faults: each method returns the fault's id, for `heal`, and its target
 
-    def fault(self, *, fault: str, region: AnyRegion | None = None, **given: object) -> Json:
+    def fault(self, *, fault: str, region: AnyRegion | list[AnyRegion] | None = None, **given: object) -> Json:
         """Inject a fault from the table of faults. Without `for`, it lasts until it is healed."""
-        key = self._key_of(region)
+        key = "" if isinstance(region, list) else self._key_of(region)
         try:
             values = (kind := find_fault(fault)).checked(given)
             if kind.victims == "requests":
                 return self.request_fault(**request_rule(values) | {"region": region})
+            if isinstance(region, list):
+                raise InvalidFault(f"{kind.name} takes one region, not a list")
             values = {**values, "for": normalized(given).get("for") or faults.RULE_S}
             effect, once = faults.effect_of(kind, values, self._clusters[key].settings, f"test-{next(self._ids)}")
         except InvalidFault as error:

@@ -56,9 +56,12 @@ export type RequestFaultKind =
   | "duplicate";
 
 /** Which requests get a fault. By default, the next one to which its kind applies. */
-export interface RequestRule extends Scope {
-  operation?: string;
-  index?: string;
+export interface RequestRule {
+  /** "reads" and "writes" stand for all reads or writes of items. */
+  operation?: string | string[];
+  table?: string | string[];
+  index?: string | string[];
+  region?: string | string[];
   /** Values of `shape` in the request log. */
   shapes?: string[];
   /** How many matching requests pass first. */
@@ -78,7 +81,7 @@ export interface RequestRule extends Scope {
   delayMs?: number;
   /** lost-response: closes the connection instead of returning an error. */
   close?: boolean;
-  /** When the rule expires. Default: 600. */
+  /** When the rule expires, or 0 for never. Default: 600. */
   seconds?: number;
   /** Keeps the rule after the test, until its own `heal` is called or it expires. */
   lasting?: boolean;

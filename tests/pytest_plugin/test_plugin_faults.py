@@ -191,7 +191,7 @@ def test_overlapping_chaos_faults_can_be_healed_in_any_order(trizone_cluster: Cl
     assert active_faults() == [leader]
     second.heal()
     assert active_faults() == []
-    with trizone_cluster.fault("request", kind="lost-response", operation="UpdateItem"):
+    with trizone_cluster.fault("request", kind="lost-response", operation="UpdateItem", region=["us-east-1", "other"]):
         increment(orders)
     assert count_of(orders, consistent=True) == 2
 

@@ -95,7 +95,7 @@ class UserEnvironment:
         return install(plugin, directory, [self.packages], self.python) / "python"
 
 
-# This aioboto3 brings botocore 1.34, the oldest that the plugin supports.
+# This aioboto3 brings botocore 1.34, close to the oldest that exploration supports.
 OLDEST = UserEnvironment(
     ("3.10", "3.11"),
     ("aioboto3==12.3.0", "pytest==8.3.5", "pytest-xdist==3.6.1", "pynamodb==5.5.1", "django==5.2.20"),
