@@ -131,7 +131,7 @@ DEFECTS = [
         defect=grant_rebuilds_without_confirmations,
         faults=(Fault.LOST_DISK, Fault.TRANSFER),
         found_as="voted for|without committed entry|was committed|not linearizable|contradicts|would truncate",
-        first_seed=20,
+        first_seed=31,
     ),
 ]
 
