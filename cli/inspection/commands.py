@@ -230,8 +230,9 @@ def items(
     with open_node_store(data, name) as view:
         _require(view, data, name, partition)
         names = names_for(data, view)
-        wanted = {title: table_id for name in tables or [""] for title, table_id in ids_of(names, name).items()}
-        if table := next((name for name in tables or () if not ids_of(names, name)), ""):
+        found = {table: ids_of(names, table) for table in tables or [""]}
+        wanted = {title: table_id for ids in found.values() for title, table_id in ids.items()}
+        if table := next((table for table, ids in found.items() if not ids), ""):
             known = sorted({one.name for one in names.tables()})
             raise CommandError(
                 f"table {table!r} not found in the catalog{did_you_mean(table, known)}",

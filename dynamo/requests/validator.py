@@ -160,9 +160,9 @@ def operation_names(service: Service = "dynamodb") -> frozenset[str]:
 
 
 @cache
-def validator_for(operation: str) -> RequestValidator:
+def validator_for(operation: str, may_be_empty: str = "") -> RequestValidator:
     """Return the cached validator for `operation`. Raises KeyError if the operation is not in the models."""
-    return RequestValidator(operation)
+    return RequestValidator(operation, may_be_empty)
 
 
 def _rule(shape: Shape) -> _Rule:

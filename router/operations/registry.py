@@ -194,7 +194,7 @@ class Operations:
         self._entries = {target: entry for target, entry in entries.items() if entry.name not in served.levels}
         self.services = replace(make_services(self), authorize=authorize)
         if self.services.accepts_empty_parameters:
-            entries[target_of("ExecuteStatement")].validator = RequestValidator("ExecuteStatement", "Parameters")
+            entries[target_of("ExecuteStatement")].validator = validator_for("ExecuteStatement", "Parameters")
 
     def read_in_threads(self, calls: LargeCalls) -> None:
         """Make `calls` parse large requests on its threads from now on. Call this only once."""

@@ -16,10 +16,11 @@ from runtime.spelling import did_you_mean
 from runtime.texts import printable
 from services.interception.errors import ERRORS
 from services.interception.facts import INDEX_READS, INVOKE_FUNCTION, ITEM_WRITES, PAGED, READS, WRITES, RequestFacts
-from topology.base.faults import KINDS, NAMES_MAX, REQUEST_SECONDS_MAX
+from topology.base.faults import KINDS, REQUEST_SECONDS_MAX
 from topology.settings.cluster import FaultInjectionSettings
 
 DELAY_MS_MAX: Final = 60_000
+NAMES_MAX: Final = 100
 SHAPES_MAX: Final = 10_000
 # The kinds that hold the followers back.
 LAGGING: Final = ("stale-read", "index-lag")
@@ -183,9 +184,10 @@ def _unsuitable(rule: Rule, operation: str) -> str:
     kind, members = rule.kind, _GROUPS.get(operation, {operation})
     if kind in _OPERATIONS and members.isdisjoint(_OPERATIONS[kind]):
         return f"{kind} does not apply to {operation}, only to {', '.join(_OPERATIONS[kind])}"
-    known = {*operation_names(), *operation_names("dynamodbstreams"), *_GROUPS}
-    if kind not in _OPERATIONS and operation not in known:
-        return f"unknown operation {operation!r}{did_you_mean(operation, known)}"
+    if kind not in _OPERATIONS and operation not in _GROUPS:
+        known = {*operation_names(), *operation_names("dynamodbstreams")}
+        if operation not in known:
+            return f"unknown operation {operation!r}{did_you_mean(operation, [*known, *_GROUPS])}"
     return f"{operation} does not read an index" if rule.index and members.isdisjoint(INDEX_READS) else ""
 
 

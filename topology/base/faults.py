@@ -15,8 +15,6 @@ from wire.fault_rules import RulesByNode, link_rules, machine_rule
 # The values of a fault's parameters, by name.
 Arguments = Mapping[str, Any]
 TYPE_NAMES: Final = {int: "a whole number", float: "a number", bool: "true or false", str: "text"}
-# The most values of a repeatable parameter.
-NAMES_MAX: Final = 100
 REQUEST_SECONDS_MAX: Final = 86_400
 _WEEK_MS: Final = 7 * 24 * 3600 * 1000
 
