@@ -64,7 +64,9 @@ class Threads:
         ended = asyncio.wrap_future(result)
         ended.add_done_callback(self._ended)
         threading.Thread(target=job, name="blocking", daemon=True).start()
-        return await asyncio.shield(ended)
+        # asyncio.shield would report a failure after a cancellation as an unhandled exception.
+        await asyncio.wait([ended])
+        return ended.result()
 
     def _ended(self, ended: asyncio.Future[Any]) -> None:
         self._free.release()

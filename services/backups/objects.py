@@ -31,7 +31,9 @@ async def finish_write[T](cluster: Cluster, write: Callable[..., T], /, *argumen
 
     writing = asyncio.ensure_future(cluster.offload(write_unless_cancelled))
     try:
-        return await asyncio.shield(writing)
+        # asyncio.shield would report a failure after the cancellation as an unhandled exception.
+        await asyncio.wait([writing])
+        return writing.result()
     except asyncio.CancelledError:
         is_cancelled = True
         # Wait for the write, or the object could appear after its folder was deleted and never be removed.

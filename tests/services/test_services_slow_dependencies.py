@@ -1,6 +1,8 @@
 """Key states reported by an external KMS, and timeouts of calls that wait for a thread, in virtual time."""
 
 import asyncio
+import queue
+import threading
 from types import SimpleNamespace
 
 import pytest
@@ -9,9 +11,10 @@ from jumping_clock import run_jumping
 from dynamo.arns import table_arn
 from router.operations.change_table import info_of
 from runtime.clock import ManualClock
-from runtime.threads import WAIT_TIMEOUTS_MAX, run_within
+from runtime.threads import WAIT_TIMEOUTS_MAX, Threads, run_within
 from services.archive.folder_store import FolderStore
 from services.archive.manifest import Manifest, write_manifest
+from services.archive.stores import StoreUnavailable
 from services.backups.objects import PUT_S_MAX, finish_write
 from services.backups.records import LISTING_S_MAX, all_backups
 from services.encryption.schedule import CheckSchedule
@@ -162,3 +165,29 @@ def test_cancelled_job_does_not_perform_its_queued_object_store_write() -> None:
 
     run_jumping(run())
     assert not written
+
+
+@pytest.mark.parametrize("through_job", [True, False], ids=["object store write", "blocking call"])
+def test_failure_after_a_cancellation_is_not_reported_as_unhandled(through_job: bool) -> None:
+    reported, started, is_cancelled = [], queue.SimpleQueue(), threading.Event()
+
+    def fail() -> None:
+        started.put(threading.current_thread())
+        assert is_cancelled.wait(30)
+        raise StoreUnavailable("the store is down")
+
+    async def run() -> None:
+        asyncio.get_running_loop().set_exception_handler(lambda _loop, context: reported.append(context))
+        threads = Threads()
+        work = finish_write(SimpleNamespace(offload=threads.run), fail) if through_job else threads.run(fail)
+        task = asyncio.create_task(work)
+        thread = await asyncio.to_thread(started.get, timeout=30)
+        task.cancel()
+        await asyncio.sleep(0)
+        is_cancelled.set()
+        with pytest.raises(asyncio.CancelledError):
+            await task
+        await asyncio.to_thread(thread.join)
+
+    asyncio.run(run())
+    assert reported == []
