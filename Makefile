@@ -18,7 +18,8 @@ INSTALL = $(BIN)/python -P scripts/setup_packages.py --use-pep517 --constraint r
 	test-compose test-kubernetes stubs api-support settings cli-reference fault-reference kustomize wheel release \
 	json-reference wheels-check chaos-page bench \
 	bench-backups bench-checkers bench-dax bench-functions bench-goals bench-membership bench-page bench-paired \
-	bench-peers bench-reads bench-regions bench-sdk bench-splits bench-streams bench-sustained bench-testing bench-vectors
+	bench-peers bench-reads bench-regions bench-sdk bench-splits bench-streams bench-sustained bench-tables bench-testing \
+	bench-vectors
 
 ##@ Get started
 
@@ -207,6 +208,7 @@ bench-sdk:        $(TESTS) ; @$(RUN_BENCHMARK)
 bench-splits:     $(STAMP) ; @$(RUN_BENCHMARK)
 bench-streams:    $(STAMP) ; @$(RUN_BENCHMARK)
 bench-sustained:  $(STAMP) ; @$(RUN_BENCHMARK)
+bench-tables:     $(STAMP) ; @$(RUN_BENCHMARK)
 bench-testing:    $(TESTS) ; @$(CACHING) $(BENCHMARKS) testing $(if $(BASE),--base $(BASE)) $(ARGS)
 bench-vectors:    $(STAMP) ; @$(RUN_BENCHMARK)
 

@@ -13,6 +13,7 @@ SUBCOMMANDS = {
     "peers": "Trizone against etcd, dynalite, DynamoDB Local and moto",
     "sustained": "Trizone against etcd, with more data than their caches hold",
     "testing": "the cost of a test suite, against moto and DynamoDB Local",
+    "tables": "the cost of a table beside many tables or deleted streams",
     "sdk": "the Python SDK against boto3",
     "reads": "how often an eventual read sees the client's last write",
     "streams": "the cost and delay of a stream, and a consumer's throughput",

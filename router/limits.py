@@ -169,8 +169,8 @@ DISCOVERY_INTERVAL_MS: Final = 1_000
 DISCOVERY_CALL_MS_MAX: Final = 2_000
 
 # --- Catalog ---------------------------------------------------------------------------------------------------------
-# Each strong catalog read returns the whole catalog, so reads are spaced out according to its size. This bounds the
-# load that requests for nonexistent tables can put on the catalog leader. A small catalog is read without a pause.
+# Strong catalog reads are spaced out according to the size of the last result. This bounds the load that requests for
+# nonexistent tables can put on the catalog leader. A small result causes no pause.
 CATALOG_READ_BYTES_PER_MS = 8 * 1024
 CATALOG_READ_INTERVAL_MS_MAX = 20
 # Requests waiting for a strong catalog read. Further ones get ServiceUnavailable.
@@ -208,7 +208,9 @@ COUNT_PAGES_UNPACED_MAX = 64
 COUNTED_TABLES_MAX = 4_096
 
 # Streams in the catalog, including disabled ones that are still readable. At the limit, no stream can be enabled.
-STREAMS_MAX = 5000
+STREAMS_MAX = 50_000
+# Streams of backups, point-in-time recovery and replicas. Each of them has a job.
+RECORDINGS_MAX = 5000
 # Stream records that are encoded as JSON before yielding to the event loop, which takes about 1 ms.
 STREAM_RECORDS_PER_SLICE = 200
 # How long the event loop waits for the GIL while a thread parses a large body. Python's default is ten times as long.

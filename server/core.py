@@ -199,7 +199,7 @@ def build_core(
         open_channel=open_channel,
         node_sources=node_sources,
     )
-    reader, port = CatalogReader(dispatcher), StrongPort(dispatcher, copy, tasks, rng)
+    reader, port = CatalogReader(dispatcher, copy), StrongPort(dispatcher, copy, tasks, rng)
     memory, authorizer = _request_budget(memory_bytes), Authorizer(copy, clock, partial(is_managed_key, cluster_id))
     transactions = {kind: TransactionCounts(clock.monotonic) for kind in ("write", "read")}
     meter = Meter(copy, settings.capacity, random.Random(router_id).random)

@@ -69,7 +69,7 @@ async def reset(cluster: Cluster, request: ResetRequest, authorize: Callable[[],
     _check(cluster, request)
     jobs = await _stop_jobs(cluster, request)
     tables = user_tables(cluster)
-    if is_needed(cluster.copy.catalog) or await _has_user_errors(cluster):
+    if is_needed(cluster.copy.records) or await _has_user_errors(cluster):
         # Stopping the jobs takes time, in which tables and policies may have changed.
         authorize()
         await _reset_catalog(cluster, request)

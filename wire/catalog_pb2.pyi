@@ -532,7 +532,7 @@ class SplitPlan(_message.Message):
     def __init__(self, child: _Optional[int] = ..., first_hash: _Optional[bytes] = ..., reason: _Optional[_Union[SplitReason, str]] = ...) -> None: ...
 
 class Catalog(_message.Message):
-    __slots__ = ("version", "cluster_id", "nodes", "partitions", "tables", "next_table_id", "index_delay_ms", "replica_delay_ms", "index_wait_ms", "level", "streams", "stream_delay_ms", "stream_retention_ms", "region_links", "departures", "former_nodes", "encryption", "resets", "last_reset_id", "throttling", "retired_ids", "cleanups", "last_partition_id")
+    __slots__ = ("version", "cluster_id", "nodes", "partitions", "tables", "next_table_id", "index_delay_ms", "replica_delay_ms", "index_wait_ms", "level", "streams", "stream_delay_ms", "stream_retention_ms", "region_links", "departures", "former_nodes", "encryption", "resets", "last_reset_id", "throttling", "retired_ids", "cleanups", "last_partition_id", "changes")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     NODES_FIELD_NUMBER: _ClassVar[int]
@@ -556,6 +556,7 @@ class Catalog(_message.Message):
     RETIRED_IDS_FIELD_NUMBER: _ClassVar[int]
     CLEANUPS_FIELD_NUMBER: _ClassVar[int]
     LAST_PARTITION_ID_FIELD_NUMBER: _ClassVar[int]
+    CHANGES_FIELD_NUMBER: _ClassVar[int]
     version: int
     cluster_id: str
     nodes: _containers.RepeatedCompositeFieldContainer[Node]
@@ -579,7 +580,16 @@ class Catalog(_message.Message):
     retired_ids: _containers.RepeatedScalarFieldContainer[int]
     cleanups: int
     last_partition_id: int
-    def __init__(self, version: _Optional[int] = ..., cluster_id: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[Node, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[Partition, _Mapping]]] = ..., tables: _Optional[_Iterable[_Union[Table, _Mapping]]] = ..., next_table_id: _Optional[int] = ..., index_delay_ms: _Optional[int] = ..., replica_delay_ms: _Optional[int] = ..., index_wait_ms: _Optional[int] = ..., level: _Optional[int] = ..., streams: _Optional[_Iterable[_Union[Stream, _Mapping]]] = ..., stream_delay_ms: _Optional[int] = ..., stream_retention_ms: _Optional[int] = ..., region_links: _Optional[_Iterable[_Union[RegionLink, _Mapping]]] = ..., departures: _Optional[_Iterable[_Union[GlobalTable, _Mapping]]] = ..., former_nodes: _Optional[_Iterable[str]] = ..., encryption: _Optional[_Union[ClusterEncryption, _Mapping]] = ..., resets: _Optional[int] = ..., last_reset_id: _Optional[int] = ..., throttling: _Optional[_Iterable[_Union[Throttling, _Mapping]]] = ..., retired_ids: _Optional[_Iterable[int]] = ..., cleanups: _Optional[int] = ..., last_partition_id: _Optional[int] = ...) -> None: ...
+    changes: CatalogChanges
+    def __init__(self, version: _Optional[int] = ..., cluster_id: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[Node, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[Partition, _Mapping]]] = ..., tables: _Optional[_Iterable[_Union[Table, _Mapping]]] = ..., next_table_id: _Optional[int] = ..., index_delay_ms: _Optional[int] = ..., replica_delay_ms: _Optional[int] = ..., index_wait_ms: _Optional[int] = ..., level: _Optional[int] = ..., streams: _Optional[_Iterable[_Union[Stream, _Mapping]]] = ..., stream_delay_ms: _Optional[int] = ..., stream_retention_ms: _Optional[int] = ..., region_links: _Optional[_Iterable[_Union[RegionLink, _Mapping]]] = ..., departures: _Optional[_Iterable[_Union[GlobalTable, _Mapping]]] = ..., former_nodes: _Optional[_Iterable[str]] = ..., encryption: _Optional[_Union[ClusterEncryption, _Mapping]] = ..., resets: _Optional[int] = ..., last_reset_id: _Optional[int] = ..., throttling: _Optional[_Iterable[_Union[Throttling, _Mapping]]] = ..., retired_ids: _Optional[_Iterable[int]] = ..., cleanups: _Optional[int] = ..., last_partition_id: _Optional[int] = ..., changes: _Optional[_Union[CatalogChanges, _Mapping]] = ...) -> None: ...
+
+class CatalogChanges(_message.Message):
+    __slots__ = ("removed_ids", "digest")
+    REMOVED_IDS_FIELD_NUMBER: _ClassVar[int]
+    DIGEST_FIELD_NUMBER: _ClassVar[int]
+    removed_ids: _containers.RepeatedScalarFieldContainer[int]
+    digest: int
+    def __init__(self, removed_ids: _Optional[_Iterable[int]] = ..., digest: _Optional[int] = ...) -> None: ...
 
 class Throttling(_message.Message):
     __slots__ = ("table_id", "is_on", "number", "since_ms", "left", "is_frozen", "index_id", "inherits")

@@ -572,18 +572,20 @@ class RouterHello(_message.Message):
     def __init__(self, router_id: _Optional[str] = ..., cluster_id: _Optional[str] = ..., az: _Optional[str] = ..., process_id: _Optional[bytes] = ..., stream: _Optional[int] = ..., level: _Optional[int] = ..., via: _Optional[str] = ...) -> None: ...
 
 class RouterFrame(_message.Message):
-    __slots__ = ("hello", "operations", "catalog_version", "is_encrypting", "ping")
+    __slots__ = ("hello", "operations", "catalog_version", "is_encrypting", "ping", "wants_whole_catalog")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     OPERATIONS_FIELD_NUMBER: _ClassVar[int]
     CATALOG_VERSION_FIELD_NUMBER: _ClassVar[int]
     IS_ENCRYPTING_FIELD_NUMBER: _ClassVar[int]
     PING_FIELD_NUMBER: _ClassVar[int]
+    WANTS_WHOLE_CATALOG_FIELD_NUMBER: _ClassVar[int]
     hello: RouterHello
     operations: _containers.RepeatedCompositeFieldContainer[Operation]
     catalog_version: int
     is_encrypting: bool
     ping: Ping
-    def __init__(self, hello: _Optional[_Union[RouterHello, _Mapping]] = ..., operations: _Optional[_Iterable[_Union[Operation, _Mapping]]] = ..., catalog_version: _Optional[int] = ..., is_encrypting: _Optional[bool] = ..., ping: _Optional[_Union[Ping, _Mapping]] = ...) -> None: ...
+    wants_whole_catalog: bool
+    def __init__(self, hello: _Optional[_Union[RouterHello, _Mapping]] = ..., operations: _Optional[_Iterable[_Union[Operation, _Mapping]]] = ..., catalog_version: _Optional[int] = ..., is_encrypting: _Optional[bool] = ..., ping: _Optional[_Union[Ping, _Mapping]] = ..., wants_whole_catalog: _Optional[bool] = ...) -> None: ...
 
 class LatencySpan(_message.Message):
     __slots__ = ("low_s", "high_s", "latest_s")
@@ -1102,7 +1104,7 @@ class StreamProgress(_message.Message):
     def __init__(self, stream_id: _Optional[int] = ..., partition: _Optional[int] = ..., state: _Optional[_Union[_catalog_pb2.StreamState, str]] = ...) -> None: ...
 
 class NodeReport(_message.Message):
-    __slots__ = ("node_id", "catalog_version", "routers", "dropped", "indexes", "settled", "level", "streams", "address", "holds_nothing", "wants_to_leave", "partition_bytes", "cluster_id", "free_bytes", "root_key_id", "encrypting", "purged_tables", "splits", "wanted_splits", "machine_id", "cpu_percent", "led", "disk", "is_relayed", "purge_round")
+    __slots__ = ("node_id", "catalog_version", "routers", "dropped", "indexes", "settled", "level", "streams", "address", "holds_nothing", "wants_to_leave", "partition_bytes", "cluster_id", "free_bytes", "root_key_id", "encrypting", "purged_tables", "splits", "wanted_splits", "machine_id", "cpu_percent", "led", "disk", "is_relayed", "purge_round", "wants_whole_catalog")
     class PartitionBytesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -1135,6 +1137,7 @@ class NodeReport(_message.Message):
     DISK_FIELD_NUMBER: _ClassVar[int]
     IS_RELAYED_FIELD_NUMBER: _ClassVar[int]
     PURGE_ROUND_FIELD_NUMBER: _ClassVar[int]
+    WANTS_WHOLE_CATALOG_FIELD_NUMBER: _ClassVar[int]
     node_id: str
     catalog_version: int
     routers: _containers.RepeatedCompositeFieldContainer[RouterVersion]
@@ -1160,7 +1163,8 @@ class NodeReport(_message.Message):
     disk: DiskReport
     is_relayed: bool
     purge_round: float
-    def __init__(self, node_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., routers: _Optional[_Iterable[_Union[RouterVersion, _Mapping]]] = ..., dropped: _Optional[_Iterable[_Union[DroppedTable, _Mapping]]] = ..., indexes: _Optional[_Iterable[_Union[IndexProgress, _Mapping]]] = ..., settled: _Optional[_Iterable[_Union[SettledReplicas, _Mapping]]] = ..., level: _Optional[int] = ..., streams: _Optional[_Iterable[_Union[StreamProgress, _Mapping]]] = ..., address: _Optional[str] = ..., holds_nothing: _Optional[bool] = ..., wants_to_leave: _Optional[bool] = ..., partition_bytes: _Optional[_Mapping[int, int]] = ..., cluster_id: _Optional[str] = ..., free_bytes: _Optional[int] = ..., root_key_id: _Optional[str] = ..., encrypting: _Optional[_Iterable[_Union[EncryptionProgress, _Mapping]]] = ..., purged_tables: _Optional[_Iterable[int]] = ..., splits: _Optional[_Iterable[_Union[_catalog_pb2.SetSplit, _Mapping]]] = ..., wanted_splits: _Optional[_Iterable[_Union[_catalog_pb2.SplitPartition, _Mapping]]] = ..., machine_id: _Optional[str] = ..., cpu_percent: _Optional[int] = ..., led: _Optional[_Iterable[_Union[LedPartition, _Mapping]]] = ..., disk: _Optional[_Union[DiskReport, _Mapping]] = ..., is_relayed: _Optional[bool] = ..., purge_round: _Optional[float] = ...) -> None: ...
+    wants_whole_catalog: bool
+    def __init__(self, node_id: _Optional[str] = ..., catalog_version: _Optional[int] = ..., routers: _Optional[_Iterable[_Union[RouterVersion, _Mapping]]] = ..., dropped: _Optional[_Iterable[_Union[DroppedTable, _Mapping]]] = ..., indexes: _Optional[_Iterable[_Union[IndexProgress, _Mapping]]] = ..., settled: _Optional[_Iterable[_Union[SettledReplicas, _Mapping]]] = ..., level: _Optional[int] = ..., streams: _Optional[_Iterable[_Union[StreamProgress, _Mapping]]] = ..., address: _Optional[str] = ..., holds_nothing: _Optional[bool] = ..., wants_to_leave: _Optional[bool] = ..., partition_bytes: _Optional[_Mapping[int, int]] = ..., cluster_id: _Optional[str] = ..., free_bytes: _Optional[int] = ..., root_key_id: _Optional[str] = ..., encrypting: _Optional[_Iterable[_Union[EncryptionProgress, _Mapping]]] = ..., purged_tables: _Optional[_Iterable[int]] = ..., splits: _Optional[_Iterable[_Union[_catalog_pb2.SetSplit, _Mapping]]] = ..., wanted_splits: _Optional[_Iterable[_Union[_catalog_pb2.SplitPartition, _Mapping]]] = ..., machine_id: _Optional[str] = ..., cpu_percent: _Optional[int] = ..., led: _Optional[_Iterable[_Union[LedPartition, _Mapping]]] = ..., disk: _Optional[_Union[DiskReport, _Mapping]] = ..., is_relayed: _Optional[bool] = ..., purge_round: _Optional[float] = ..., wants_whole_catalog: _Optional[bool] = ...) -> None: ...
 
 class DiskReport(_message.Message):
     __slots__ = ("node_id", "file_system", "shortage")

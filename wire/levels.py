@@ -109,6 +109,8 @@ FORWARDED_JOINS_LEVEL = 13
 CHILD_COMMITS_LEVEL = 13
 # The status of a node has its fault rules, the injected delays, and the time left of faults and of a slow disk.
 FAULT_LIST_LEVEL = 13
+# The catalog stores each table and stream under a key of its own, and only changes are sent (Catalog.changes).
+CATALOG_CHANGES_LEVEL = 13
 
 # The level that each CatalogCommand requires. An older catalog replica would ignore an unknown command and diverge.
 # `set_level` requires none, because it is proposed only when every process supports the new level.

@@ -240,9 +240,10 @@ def read_log(
 def read_catalog(store: SalvageReader) -> catalog_pb2.Catalog | None:
     """Read this node's copy of the catalog. Returns None if the node has none or it is unreadable."""
     prefix = keyspace.prefix(CATALOG_PARTITION, read_applied(store, CATALOG_PARTITION).generation)
-    record = store.get(Family.DATA, prefix + keyspace.CATALOG)
+    start = prefix + keyspace.CATALOG
+    records = dict(store.scan(Family.DATA, start, keyspace.after(start)))
     try:
-        return None if record is None else catalog_pb2.Catalog.FromString(record)
+        return catalog_pb2.Catalog.FromString(b"".join(records.values())) if start in records else None
     except DecodeError as error:
         store.report_damage(f"the catalog cannot be read: {error}")
         return None

@@ -58,17 +58,19 @@ class Slice(NamedTuple):
     cursor: bytes | None
 
 
-def expiring_tables(catalog: catalog_pb2.Catalog) -> list[ExpiringTable]:
-    """Return the ACTIVE tables that have TTL enabled, except those whose KMS key is unusable."""
-    found = []
-    for table in catalog.tables:
-        if table.state != catalog_pb2.TABLE_ACTIVE or b'"TimeToLive"' not in table.settings_json:
-            continue
-        time_to_live = orjson.loads(table.settings_json).get("TimeToLive") or {}
-        if time_to_live.get("Enabled") and not table.HasField("key_problem"):
-            attribute = time_to_live["AttributeName"]
-            found.append(ExpiringTable(table.table_id, attribute, expiry_mark(attribute)))
-    return found
+def expiring(table: catalog_pb2.Table | None) -> ExpiringTable | None:
+    """Return the TTL of a table that is ACTIVE and has TTL enabled, unless its KMS key is unusable."""
+    if table is None or table.state != catalog_pb2.TABLE_ACTIVE or b'"TimeToLive"' not in table.settings_json:
+        return None
+    time_to_live = orjson.loads(table.settings_json).get("TimeToLive") or {}
+    if not time_to_live.get("Enabled") or table.HasField("key_problem"):
+        return None
+    attribute = time_to_live["AttributeName"]
+    return ExpiringTable(table.table_id, attribute, expiry_mark(attribute))
+
+
+def _is_expiring(table: catalog_pb2.Table) -> bool:
+    return expiring(table) is not None
 
 
 def sweep_slice(
@@ -114,8 +116,6 @@ class ExpirySweeper:
         self._one_at_a_time = asyncio.Lock()
         # When the next pause is due. Small tables and partitions share one time slice.
         self._slice_ends_at = 0.0
-        self._catalog_version = 0
-        self._tables: list[ExpiringTable] = []
 
     async def run(self) -> None:
         while True:
@@ -135,7 +135,8 @@ class ExpirySweeper:
             wanted = set(only or [each.id for each in (self._host.catalog or catalog_pb2.Catalog()).partitions])
             wanted.discard(CATALOG_PARTITION)
             led = self._leaderships(wanted)
-            for table in self._expiring_tables():
+            table_ids = sorted(self._host.catalog_records.tables.where(_is_expiring))
+            for table in filter(None, map(self._expiring, table_ids)):
                 for group_id in led:
                     # the replica may have left this node in the meantime
                     if partition := self._host.replicas.get(group_id):
@@ -156,21 +157,15 @@ class ExpirySweeper:
         replicas = self._host.replicas.items()
         return {group_id: each.leadership for group_id, each in replicas if group_id in wanted and each.leadership}
 
-    def _expiring_tables(self) -> list[ExpiringTable]:
-        """Return the tables with TTL enabled, cached per catalog version."""
-        catalog = self._host.catalog
-        version = catalog.version if catalog is not None else 0
-        if version != self._catalog_version:
-            self._tables = expiring_tables(catalog) if catalog is not None else []
-            self._catalog_version = version
-        return self._tables
+    def _expiring(self, table_id: int) -> ExpiringTable | None:
+        return expiring(self._host.catalog_records.tables.by_id.get(table_id))
 
     async def _sweep_rows(
         self, group_id: int, partition: Replica, table: ExpiringTable, pause_s: float, as_of_s: int | None
     ) -> int:
         cursor: bytes | None = keyspace.table_range(table.table_id)[0]
         deleted = 0
-        while cursor is not None and partition.group.is_leader and table in self._expiring_tables():
+        while cursor is not None and partition.group.is_leader and table == self._expiring(table.table_id):
             if partition.state.history.refuses(table.table_id):
                 log.warning("expiry_waits_for_room_in_history", partition=group_id, table=table.table_id)
                 break

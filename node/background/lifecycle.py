@@ -40,19 +40,14 @@ class AppliedState(Protocol):
         ...
 
 
-def unsettled_tables(catalog: catalog_pb2.Catalog) -> list[catalog_pb2.Table]:
-    """Return the tables that are being created, deleted, encrypted or archived, or have an index that is not ACTIVE.
-
-    Callers cache the result per catalog version, because there may be thousands of tables.
-    """
-    return [
-        table
-        for table in catalog.tables
-        if table.state != catalog_pb2.TABLE_ACTIVE
+def is_unsettled(table: catalog_pb2.Table) -> bool:
+    """Whether a table is being created, deleted, encrypted or archived, or has an index that is not ACTIVE."""
+    return (
+        table.state != catalog_pb2.TABLE_ACTIVE
         or is_encrypting(table)
         or any(index.state != catalog_pb2.INDEX_ACTIVE for index in table.indexes)
         or _is_dropping_for_archival(table)
-    ]
+    )
 
 
 def is_routine(table: catalog_pb2.Table) -> bool:
@@ -68,7 +63,7 @@ def without_tables(catalog: catalog_pb2.Catalog) -> catalog_pb2.Catalog:
     """Return a copy of the catalog without the fields that change when tables are created, reset or deleted."""
     rest = catalog_pb2.Catalog()
     rest.CopyFrom(catalog)
-    for name in ("version", "tables", "next_table_id", "resets", "last_reset_id", "retired_ids", "cleanups"):
+    for name in ("version", "next_table_id", "resets", "last_reset_id", "retired_ids", "cleanups"):
         rest.ClearField(name)
     return rest
 

@@ -107,9 +107,10 @@ class ReportSender:
         self, node_id: str, address: str, report: data_pb2.NodeReport
     ) -> data_pb2.NodeReportReply | None:
         call: Call
+        report = copy(report)
+        report.wants_whole_catalog = self._host.manager.catalog.wants_whole
         if node_id in self._detours.via:
             call = self._relayed.setdefault(node_id, _report_stream(DetourChannel(self._detours, node_id)))
-            report = copy(report)
             report.is_relayed = True
         else:
             call = self._shape_call(node_id, self._call_to(address))
@@ -147,11 +148,12 @@ class ReportSender:
             await channel.close()
 
     def _take_catalog(self, reply: data_pb2.NodeReportReply) -> bool:
-        """Adopt the reply's catalog, if it has one. Return False if it is from another cluster."""
+        """Adopt the reply's catalog, if it has one. Return False if it is from another cluster or unusable."""
         if reply.HasField("catalog"):
             if self._host.settings.cluster_id not in ("", reply.catalog.cluster_id):
                 return False
             self._host.take_remote_catalog(reply.catalog)
+            return self._host.catalog_version >= reply.catalog.version
         return True
 
     async def close(self) -> None:

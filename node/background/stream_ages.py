@@ -9,7 +9,6 @@ with runtime.steady_clock, but only after GRACE_S awake, which leaves time for a
 
 from __future__ import annotations
 
-from collections import deque
 from typing import Final
 
 from node.background.stream_lifecycle import TRIM_SLACK
@@ -24,10 +23,12 @@ class StreamAges:
     About TRIM_SLACK samples cover the retention period.
     """
 
+    __slots__ = ("_aged_position", "_first_awake_s", "_first_position", "_samples")
+
     def __init__(self, position: int, now: SteadyTime) -> None:
         self._first_awake_s, self._first_position = now.awake_s, position
         # Elapsed times, each with a position that the stream had reached by then.
-        self._samples = deque([(now.elapsed_s, position)])
+        self._samples = [(now.elapsed_s, position)]
         self._aged_position = 0
 
     def aged_position(self, position: int, now: SteadyTime, *, retention_ms: int) -> int:
@@ -36,7 +37,7 @@ class StreamAges:
         if not samples or (position > samples[-1][1] and now_s - samples[-1][0] >= retention_s / TRIM_SLACK):
             samples.append((now_s, position))
         while samples and now_s - samples[0][0] >= retention_s:
-            self._aged_position = samples.popleft()[1]
+            self._aged_position = samples.pop(0)[1]
         if now.awake_s - self._first_awake_s < GRACE_S:
             return self._aged_position
         return max(self._aged_position, min(self._first_position, (now.wall_ms - retention_ms) << 16))

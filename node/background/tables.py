@@ -27,12 +27,12 @@ from node.background.lifecycle import (
     entries_for,
     has_changes,
     is_routine,
-    unsettled_tables,
+    is_unsettled,
     without_tables,
 )
 from node.background.move_steps import missing_from_catalog, movable, replica_commands, settled
 from node.background.reports import Call, ReportSender
-from node.background.streams import StreamUpkeep
+from node.background.streams import StreamUpkeep, has_rollovers, is_unsettled_stream
 from node.background.upgrades import UpgradeWatch, processes_behind
 from node.encryption import steps
 from node.encryption.upkeep import EncryptionUpkeep
@@ -90,7 +90,6 @@ class TableDaemon:
         self._streams = StreamUpkeep(host.settings.streams, clock)
         self._wake = asyncio.Event()
         self._proposed: dict[bytes, float] = {}
-        self._unsettled_of_version = (0, list[catalog_pb2.Table]())
         self._retired_dropped_at = -math.inf
         self._reported = data_pb2.NodeReport()
         self._reported_at = -REPORT_INTERVAL_S
@@ -110,7 +109,8 @@ class TableDaemon:
     def _catalog_changed(self) -> None:
         """Wake up after a catalog change. Routine changes, which test suites make constantly, wake only leaders."""
         catalog = self._host.catalog or catalog_pb2.Catalog()
-        rest = without_tables(catalog)
+        rest, streams = without_tables(catalog), self._host.catalog_records.streams
+        rest.streams.extend(streams.sorted_where(has_rollovers))
         # A catalog leader from an older release waits for every node's report.
         if (
             rest != self._notable[1]
@@ -119,7 +119,7 @@ class TableDaemon:
         ):
             self._notable = catalog.version, rest
             self.changed()
-        elif self._unsettled and self._host.led_groups():
+        elif (self._unsettled or streams.where(is_unsettled_stream)) and self._host.led_groups():
             self.changed()
 
     def router_advanced(self, before: int, version: int) -> None:
@@ -171,12 +171,7 @@ class TableDaemon:
 
     @property
     def _unsettled(self) -> list[catalog_pb2.Table]:
-        catalog = self._host.catalog
-        if catalog is None:
-            return []
-        if self._unsettled_of_version[0] != catalog.version:
-            self._unsettled_of_version = (catalog.version, unsettled_tables(catalog))
-        return self._unsettled_of_version[1]
+        return self._host.catalog_records.tables.sorted_where(is_unsettled)
 
     @property
     def _retired_ids(self) -> Sequence[int]:
@@ -203,18 +198,19 @@ class TableDaemon:
             return
         now = self._clock.monotonic()
         self._proposed = {known: at for known, at in self._proposed.items() if now - at < REPORT_TIMEOUT_S}
-        self._streams.begin_pass(catalog)
+        self._streams.begin_pass(self._host.catalog_records)
         start_splits(self._host, catalog, now)
         if catalog.retired_ids and now - self._retired_dropped_at >= RETIRED_INTERVAL_S:
             self._retired_dropped_at = now
             for group_id, state in self._led_partitions():
                 for entry in drops_of_retired(catalog, state):
                     self._propose_once(group_id, entry)
+        unsettled = self._unsettled
         for group_id, state in self._led_partitions():
             # Encryption entries go first, because an index definition contains attribute names.
-            for entry in steps.entries_for(self._unsettled, state.encryption.tables):
+            for entry in steps.entries_for(unsettled, state.encryption.tables):
                 self._propose_once(group_id, entry)
-            for entry in entries_for(self._unsettled, state):
+            for entry in entries_for(unsettled, state):
                 self._propose_once(group_id, entry)
             for entry in self._streams.entries_for(group_id, state.history, self._host.replicas.history_bytes_max):
                 self._propose_once(group_id, entry)
@@ -244,12 +240,13 @@ class TableDaemon:
                 silent.add(group_id)
                 # The group may have lost this split and served the child's range since, so its leader must agree.
                 report.splits.extend(splits if replica.group.is_confirmed else ())
+        unsettled = self._unsettled
         for group_id, state in self._led_partitions():
             if group_id in silent:
                 continue
-            add_progress(report, self._unsettled, group_id, state)
+            add_progress(report, unsettled, group_id, state)
             add_dropped_retired(report, self._retired_ids, group_id, state)
-            steps.add_progress(report, self._unsettled, group_id, state.encryption.tables)
+            steps.add_progress(report, unsettled, group_id, state.encryption.tables)
             self._streams.add_progress(report, group_id, state.history)
         self.membership.add_to(report)
         self.split_watch.add_to(report)
@@ -309,7 +306,8 @@ class TableDaemon:
         reply = data_pb2.NodeReportReply(accepted=self._leads_catalog(), purge_round=self._coordinator.purge_round)
         catalog = self._host.catalog
         if catalog is not None and catalog.version > report.catalog_version:
-            reply.catalog.CopyFrom(catalog)
+            known_version = 0 if report.wants_whole_catalog else report.catalog_version
+            reply.catalog.CopyFrom(self._host.manager.catalog.update_for(known_version, report.level))
         if reply.accepted and (catalog is None or report.node_id not in catalog.former_nodes):
             # A report that has crossed a slow link may have been sent before its node noticed that.
             latencies = self._host.latency_watch.latencies
@@ -353,7 +351,11 @@ class TableDaemon:
             self._host.catalog_version,
             *(one.catalog_version for one in self._book.alive(self._clock.monotonic())),
         ]
-        return own is not None and own.catalog.version < max(versions) and own.catalog.catalog.level >= LOG_CHECKS_LEVEL
+        return (
+            own is not None
+            and own.catalog.version < max(versions)
+            and own.catalog.records.head.level >= LOG_CHECKS_LEVEL
+        )
 
     def _decide(self) -> None:
         if not self._leads_catalog():
@@ -378,5 +380,6 @@ class TableDaemon:
             for command in commands:
                 self._propose_once(CATALOG_PARTITION, log_pb2.LogEntry(catalog_commands=[command]))
             alive, served_version = self._book.alive(now), self._book.served_version(now)
-            for entry in self._coordinator.entries(catalog, self._unsettled, alive, served_version, now):
+            involved = self._host.catalog_records.tables.sorted_where(steps.is_involved)
+            for entry in self._coordinator.entries(catalog, involved, alive, served_version, now):
                 self._propose_once(CATALOG_PARTITION, entry)

@@ -6,11 +6,12 @@ the old one stopped.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from node.machine.entries import ENCRYPTION_ENTRY_VERSION
 from topology.catalog import encryption
+from topology.catalog.tables import SYSTEM_REGION
 from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2 as pb
 from wire import data_pb2, log_pb2
@@ -41,6 +42,11 @@ def add_progress(
             report.encrypting.add(table_id=table.table_id, partition=partition)
 
 
+def is_involved(table: pb.Table) -> bool:
+    """Whether a table is being encrypted, or is an internal table that others may have to wait for."""
+    return encryption.is_encrypting(table) or table.region == SYSTEM_REGION
+
+
 class EncryptionCoordinator:
     """Decides, on the catalog's leader, when to confirm a root key and when a table's encryption can advance."""
 
@@ -58,12 +64,15 @@ class EncryptionCoordinator:
     def entries(
         self,
         catalog: pb.Catalog,
-        tables: Iterable[pb.Table],
+        tables: Sequence[pb.Table],
         reports: list[data_pb2.NodeReport],
         served_version: int,
         now: float,
     ) -> list[log_pb2.LogEntry]:
-        """Return the catalog entries to propose. `reports` come from the live nodes, including this one."""
+        """Return the catalog entries to propose. `reports` come from the live nodes, including this one.
+
+        `tables` must include all for which `is_involved` holds.
+        """
         entries = list(self._confirmation(catalog, reports, now))
         swaps, self._swaps = self._swaps, {}
         started = {(one.table_id, one.partition) for report in reports for one in report.encrypting}
@@ -74,7 +83,7 @@ class EncryptionCoordinator:
                 version, at = self._swaps[step] = swaps.get(step, (catalog.version, now))
                 if served_version < version or now - at < SWAP_GRACE_S:
                     continue
-            if _is_ready(catalog, table, started, purged):
+            if _is_ready(catalog, table, started, purged, tables):
                 advance = pb.AdvanceEncryption(table_id=table.table_id, if_revision=table.revision)
                 entries.append(log_pb2.LogEntry(catalog_commands=[pb.CatalogCommand(advance_encryption=advance)]))
         return entries
@@ -118,10 +127,12 @@ class EncryptionCoordinator:
             yield log_pb2.LogEntry(version=ENCRYPTION_ENTRY_VERSION, catalog_commands=commands)
 
 
-def _is_ready(catalog: pb.Catalog, table: pb.Table, started: set[tuple[int, int]], purged: set[int]) -> bool:
+def _is_ready(
+    catalog: pb.Catalog, table: pb.Table, started: set[tuple[int, int]], purged: set[int], tables: Sequence[pb.Table]
+) -> bool:
     if table.encryption == pb.ENCRYPTION_STARTING:
         return all((table.table_id, one.id) in started or one.id == CATALOG_PARTITION for one in catalog.partitions)
     if table.encryption == pb.ENCRYPTION_REINDEXING:
         return encryption.can_reindex(table)
     is_purged = table.table_id in purged
-    return is_purged and encryption.can_finish(table) and not encryption.awaits_hot_keys(table, catalog.tables)
+    return is_purged and encryption.can_finish(table) and not encryption.awaits_hot_keys(table, tables)

@@ -40,6 +40,7 @@ from replication.raft.replica import RaftReplica
 from runtime.clock import Clock
 from runtime.hybrid_clock import HybridClock
 from runtime.logs import get_logger
+from topology.catalog.records import CatalogRecords
 from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2, data_pb2, log_pb2
 from wire.data_pb2 import READ_COLOCATED
@@ -126,7 +127,7 @@ class NodeHost:
 
     def _create_cluster_view(self, settings: HostSettings) -> CatalogCluster:
         return CatalogCluster(
-            self._known_catalog.newest,
+            lambda: self._known_catalog.records,
             settings.partitions,
             leader_of=self._leader_of,
             send=self._send_to_partition,
@@ -314,6 +315,12 @@ class NodeHost:
         self._routers.opened(session)
         self._turns.kick()
 
+    def resend_catalog(self, session: RouterSession) -> None:
+        """Send the whole catalog to a router that could not apply the changes."""
+        session.forget_sent_catalog()
+        self._routers.push_catalog(session)
+        self._turns.kick()
+
     def session_closed(self, session: RouterSession) -> None:
         """Remove a router that has disconnected. Its operations continue, but their responses are discarded."""
         self._routers.closed(session)
@@ -375,8 +382,13 @@ class NodeHost:
     # ------------------------------------------------------------------ the catalog
     @property
     def catalog(self) -> catalog_pb2.Catalog | None:
-        """The newest catalog on this node, or None if it has none yet."""
+        """The newest catalog on this node without its tables and streams, or None if it has none yet."""
         return self._known_catalog.newest()
+
+    @property
+    def catalog_records(self) -> CatalogRecords:
+        """The same catalog with its tables and streams. Read-only."""
+        return self._known_catalog.records
 
     @property
     def catalog_version(self) -> int:

@@ -93,7 +93,7 @@ class ReplicaManager:
             self._child_hashes = child_hashes(catalog)
             for group_id, replica in self._replicas.items():
                 replica.child_hashes = self._child_hashes.get(group_id, [])
-            self._routers.publish_catalog(catalog)
+            self._routers.publish_catalog()
             needs_turn = self._replicas.take_catalog(catalog) or needs_turn
             needs_turn = self._directory.take(catalog) or needs_turn or bool(self._replicas.unplaced)
         self.on_catalog_changed()

@@ -177,7 +177,7 @@ class Replicas(dict[int, Replica]):
         if group_id != CATALOG_PARTITION:
             return PartitionState(parts.store, group_id, parts.hybrid_clock, self._shared_prefixes)
         parts.catalog.replicated = state = CatalogPartitionState(
-            parts.store, group_id, parts.hybrid_clock, parts.catalog.note_change, parts.catalog.newest
+            parts.store, group_id, parts.hybrid_clock, parts.catalog.note_change, parts.catalog.whole
         )
         return state
 

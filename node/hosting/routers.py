@@ -14,7 +14,6 @@ from node.sessions.router import RouterSession, mark_outdated
 from replication.raft.replica import RaftReplica
 from topology.base.tunables import effective_value
 from topology.placement.assignment import CATALOG_PARTITION
-from wire import catalog_pb2
 
 
 class Routers:
@@ -30,9 +29,7 @@ class Routers:
         mark_outdated(self.sessions, session)
         self.sessions[session] = None
         self.update_replicas(self._groups.values())
-        catalog = self._catalog.newest()
-        if catalog is not None:
-            session.push_catalog(catalog)
+        self.push_catalog(session)
         for group_id, group in self._groups.items():
             session.push_leader(group_id, group.leader_id, group.term)
 
@@ -42,11 +39,16 @@ class Routers:
         self.sessions.pop(session, None)
         self.update_replicas(self._groups.values())
 
-    def publish_catalog(self, catalog: catalog_pb2.Catalog) -> None:
+    def push_catalog(self, session: RouterSession) -> None:
+        """Send a router what it lacks of the catalog."""
+        if self._catalog.version:
+            session.push_catalog(self._catalog.update_for(session.sent_catalog_version(), session.level))
+
+    def publish_catalog(self) -> None:
         """Send a new catalog to all routers, and apply its read settings to the replicas."""
         self.update_replicas(self._groups.values())
         for session in self.sessions:
-            session.push_catalog(catalog)
+            self.push_catalog(session)
 
     def publish_leader(self, group: RaftReplica) -> None:
         for session in self.sessions:

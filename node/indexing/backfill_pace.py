@@ -11,6 +11,7 @@ from collections.abc import Callable
 from typing import Final
 
 from topology.catalog.capacity import capacity_of, rules_of
+from topology.catalog.records import CatalogRecords
 from topology.catalog.tables import tables_of
 from topology.catalog.throttling import Switches
 from topology.placement.assignment import CATALOG_PARTITION
@@ -22,20 +23,21 @@ STEP_S: Final = 0.25
 CHECK_S: Final = 0.25
 
 
-def backfill_rates(catalog: pb.Catalog, settings: CapacitySettings) -> dict[int, float]:
+def _builds_index(table: pb.Table) -> bool:
+    return table.state == pb.TABLE_ACTIVE and any(index.state != pb.INDEX_ACTIVE for index in table.indexes)
+
+
+def backfill_rates(records: CatalogRecords, settings: CapacitySettings) -> dict[int, float]:
     """Return the write units per second that a backfill may use in one partition, by the id of each paced index.
 
     The indexes of a restore or an import are not paced, because their table is not ACTIVE yet. Neither are the unnamed
     indexes that encryption rebuilds, or vector indexes.
     """
+    catalog = records.head
     switches = Switches(catalog, setting=settings.throttling)
     if not switches.is_any_on:
         return {}
-    building = [
-        table
-        for table in catalog.tables
-        if table.state == pb.TABLE_ACTIVE and any(index.state != pb.INDEX_ACTIVE for index in table.indexes)
-    ]
+    building = records.tables.where(_builds_index).values()
     partitions = sum(partition.id != CATALOG_PARTITION for partition in catalog.partitions)
     rates = {}
     for table in tables_of(pb.Catalog(tables=building)).by_id.values():

@@ -13,10 +13,10 @@ from node.base.disk_space import DiskSpace
 from node.indexing.backfill_pace import backfill_rates
 from topology.base.ring import PartitionRing
 from topology.base.tunables import effective_value
+from topology.catalog.records import CatalogRecords
 from topology.placement.moves import holders
 from topology.placement.splits import founding_ring, ring_of
 from topology.settings.capacity import CapacitySettings
-from wire import catalog_pb2
 from wire.partition_messages import PartitionMessage
 
 # Limits for one feed batch, and for all feeds over one link even if one node leads every partition. A link that queues
@@ -104,7 +104,7 @@ class CatalogCluster:
 
     def __init__(
         self,
-        catalog: Callable[[], catalog_pb2.Catalog | None],
+        catalog: Callable[[], CatalogRecords],
         first_replicas: Mapping[int, tuple[str, ...]],
         *,
         leader_of: Callable[[int], str | None],
@@ -126,20 +126,18 @@ class CatalogCluster:
         self._ring: PartitionRing | None = None
         self._founding_ring: PartitionRing | None = None
         self._index_delay_ms = 0
-        self._loading: set[int] | None = None
         self._capacity = capacity or CapacitySettings()
         self._backfill_rates: dict[int, float] | None = None
         self._index_wait_setting_ms = self._index_wait_ms = index_wait_ms
 
     def _refresh(self) -> None:
-        catalog = self._catalog()
-        if catalog is None or catalog.version == self._version:
+        catalog = self._catalog().head
+        if catalog.version == self._version:
             return
         self._version = catalog.version
         self._index_delay_ms = catalog.index_delay_ms
         self._index_wait_ms = effective_value(catalog, "index_wait_ms", self._index_wait_setting_ms)
         self._ring, self._founding_ring = ring_of(catalog), founding_ring(catalog)
-        self._loading = None
         self._backfill_rates = None
         replicas = {one.id: holders(one) for one in catalog.partitions if one.replicas}
         self._replicas = {**self._first_replicas, **replicas}
@@ -164,16 +162,13 @@ class CatalogCluster:
         return self._replicas.get(partition) or tuple(sorted({one for ids in self._replicas.values() for one in ids}))
 
     def is_loading(self, table_id: int) -> bool:
-        self._refresh()
-        if self._loading is None:
-            tables = (self._catalog() or catalog_pb2.Catalog()).tables
-            self._loading = {table.table_id for table in tables if table.load_job_json}
-        return table_id in self._loading
+        table = self._catalog().tables.by_id.get(table_id)
+        return table is not None and bool(table.load_job_json)
 
     def backfill_rate(self, index_id: int) -> float | None:
         self._refresh()
         if self._backfill_rates is None:
-            self._backfill_rates = backfill_rates(self._catalog() or catalog_pb2.Catalog(), self._capacity)
+            self._backfill_rates = backfill_rates(self._catalog(), self._capacity)
         return self._backfill_rates.get(index_id)
 
     @property

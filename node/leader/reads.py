@@ -49,7 +49,7 @@ def read_when_confirmed(
         for session, operation, _ in reads:
             kind, table_id = operation.kind, operation.table_id
             if kind == data_pb2.CATALOG_READ:
-                session.respond(operation.id, OK, state.get_catalog())
+                session.respond(operation.id, OK, state.get_catalog(int.from_bytes(operation.key)))
             elif has_split and is_moved(lineage, operation):
                 session.respond(operation.id, data_pb2.MOVED, lineage.moved)
             elif table_id in dropped_tables:

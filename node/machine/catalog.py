@@ -1,7 +1,8 @@
 """The state machine of the catalog group, whose log entries hold catalog commands instead of items.
 
-Invariant: the whole catalog is one record, written in the same batch as the applied index. The rules are in
-topology.catalog.state_machine, which is pure and total.
+The rules are in topology.catalog.state_machine, which is pure and total. Below CATALOG_CHANGES_LEVEL, the catalog is
+stored as one record. From then on, each table and stream is a Catalog message of its own, and the concatenation of all
+records is the whole catalog. Invariant: a change is written in the same batch as the applied index.
 """
 
 from __future__ import annotations
@@ -17,6 +18,9 @@ from replication.ports import Family, Store
 from runtime.hybrid_clock import HybridClock
 from topology.catalog.state_machine import CatalogState
 from wire import catalog_pb2, log_pb2
+from wire.levels import CATALOG_CHANGES_LEVEL
+
+_NO_HEAD = catalog_pb2.Catalog()
 
 
 class CatalogPartitionState(PartitionState):
@@ -29,6 +33,7 @@ class CatalogPartitionState(PartitionState):
         newest: Callable[[], catalog_pb2.Catalog | None],
     ) -> None:
         self.catalog = CatalogState()
+        self._is_one_record = False
         self._changed = changed
         self._newest = newest
         super().__init__(store, group_id, hybrid_clock)
@@ -36,9 +41,10 @@ class CatalogPartitionState(PartitionState):
     def _use_generation(self, generation: Generation, own: dict[bytes, bytes], /) -> None:
         super()._use_generation(generation, own)
         self.catalog = CatalogState()
-        record = own.get(keyspace.CATALOG)
-        if record is not None:
-            self.catalog.restore(record)
+        self.catalog.restore(b"".join(own[key] for key in sorted(own) if key.startswith(keyspace.CATALOG)))
+        self.catalog.records.end_update()
+        head = catalog_pb2.Catalog.FromString(own.get(keyspace.CATALOG, b""))
+        self._is_one_record = bool(head.tables or head.streams)
         self._changed()
 
     def _new_applier(self) -> EntryApplier:
@@ -58,8 +64,22 @@ class CatalogPartitionState(PartitionState):
         self._save()
         return super().recover_from_quorum_loss()
 
+    def get_catalog(self, since_version: int, /) -> bytes:
+        return self.catalog.records.update_for(since_version).SerializeToString()
+
     def _save(self) -> None:
-        self._store.put(Family.DATA, self._prefix + keyspace.CATALOG, self.catalog.snapshot())
+        records, key = self.catalog.records, self._prefix + keyspace.CATALOG
+        replaced = records.end_update()
+        was_one_record, self._is_one_record = self._is_one_record, records.head.level < CATALOG_CHANGES_LEVEL
+        if self._is_one_record:
+            self._store.put(Family.DATA, key, self.catalog.snapshot())
+        else:
+            self._store.put(Family.DATA, key, records.head.SerializeToString(deterministic=True))
+            for record_id in records.ids() if was_one_record else [*replaced.tables, *replaced.streams]:
+                if value := records.with_records(_NO_HEAD, [record_id]).SerializeToString(deterministic=True):
+                    self._store.put(Family.DATA, key + record_id.to_bytes(8), value)
+                else:
+                    self._store.delete(Family.DATA, key + record_id.to_bytes(8))
         self._changed()
 
 

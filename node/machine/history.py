@@ -44,6 +44,9 @@ class History:
         self._lineage = lineage
         self._prefix = prefix
         self.streams: dict[int, StreamRecords] = {}
+        # The total size of the streams, and those of them that are outboxes of global tables, open or not.
+        self.size_bytes = 0
+        self.all_outboxes: dict[int, RegionOutbox] = {}
         # The streams that are open and not paused, by table id.
         self.recording: dict[int, list[StreamRecords]] = {}
         # `recording`, divided into the streams that can defer a whole entry and those that cannot.
@@ -69,10 +72,6 @@ class History:
         start, end = prefix + keyspace.stream_row_key(0, 0), prefix + keyspace.stream_row_key(1, 0)
         for key, value in store.scan(Family.HISTORY, start, end):
             self._update_lookups(self._add(keyspace.last_number(key), data_pb2.StreamShards.FromString(value)))
-
-    @property
-    def size_bytes(self) -> int:
-        return sum([stream.size_bytes for stream in self.streams.values()])
 
     @property
     def outbox_bytes(self) -> int:
@@ -139,7 +138,13 @@ class History:
         if self._changed:
             for stream in self._changed.values():
                 stream.end_entry(hybrid_time, log_index, self._payload, skipped)
+                self.count(stream, stream.size_bytes)
             self._changed.clear()
+
+    def count(self, stream: StreamRecords, size_bytes: int) -> None:
+        """Update the total size after a stream's size has changed."""
+        self.size_bytes += size_bytes - stream.counted_bytes
+        stream.counted_bytes = size_bytes
 
     def release_entries(self, last_index: int) -> None:
         """Add the deferred rows of the entries up to `last_index` to the write batch."""
@@ -192,6 +197,8 @@ class History:
         self._update_lookups(stream)
         if which == "drop":
             self._changed.pop(stream.stream_id, None)
+            self.all_outboxes.pop(stream.stream_id, None)
+            self.count(stream, 0)
             self.streams.pop(stream.stream_id).drop()
         else:
             self._changed[stream.stream_id] = stream
@@ -213,12 +220,16 @@ class History:
             stream.snapshot = lambda start, end: scan(prefix + start, prefix + end)
 
     def _add(self, stream_id: int, stored: data_pb2.StreamShards) -> StreamRecords:
+        stream: StreamRecords
         if stored.view.member_id:
-            self.streams[stream_id] = RegionOutbox(self._store, self._prefix, stream_id, stored, self._lineage)
+            outbox = RegionOutbox(self._store, self._prefix, stream_id, stored, self._lineage)
+            stream = self.all_outboxes[stream_id] = outbox
         else:
             kind = DeferringRecords if stored.view.defers_rows else StreamRecords
-            self.streams[stream_id] = kind(self._store, self._prefix, stream_id, stored)
-        return self.streams[stream_id]
+            stream = kind(self._store, self._prefix, stream_id, stored)
+        self.streams[stream_id] = stream
+        self.count(stream, stream.size_bytes)
+        return stream
 
     def _update_lookups(self, stream: StreamRecords) -> None:
         """Update `recording` and the collections derived from it after a stream's state has changed."""

@@ -96,6 +96,8 @@ class PartitionState:
         self.history = History(store, generation.prefix, generation.lineage)
         self.history.batch_written(self._hybrid_time)
         restore_deferred_rows(self.history.deferring, store, group_id, self._index, is_deferrable)
+        for stream in self.history.streams.values():
+            self.history.count(stream, stream.size_bytes)
         hybrid_clock.observe(self._hybrid_time)
         self._delete_leftovers(generation)
         self._use_generation(generation, generation.load_stored())
@@ -231,10 +233,9 @@ class PartitionState:
                 for index in self.indexes.get(command.table_id, ()):
                     marks.mark_index(command.table_id, index)
         if marks.is_started:
-            for stream_id, stream in self.history.streams.items():
+            for stream_id, outbox in self.history.all_outboxes.items():
                 # The versions of a global table's items are stored under the id of its outbox.
-                if stream.stored.view.member_id:
-                    marks.mark_like_table(stream.stored.table_id, stream_id)
+                marks.mark_like_table(outbox.stored.table_id, stream_id)
 
     @property
     def written_index(self) -> int:
@@ -336,9 +337,9 @@ class PartitionState:
         start, end = self.lineage.clamp(start, end)
         return self._store.scan_cached(_DATA, self._read_rows_prefix + start, self._read_rows_prefix + end, backward)
 
-    def get_catalog(self) -> bytes:
-        """The serialized catalog. Empty on every partition except the catalog partition."""
-        return self.get(keyspace.CATALOG) or b""
+    def get_catalog(self, _since_version: int, /) -> bytes:
+        """The serialized catalog, or its changes since a version. Empty except on the catalog's partition."""
+        return b""
 
     def batch_written(self) -> None:
         """Note that the batch was written, which makes the applied entries readable."""

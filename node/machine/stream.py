@@ -41,6 +41,8 @@ class StreamRecords:
         self._last_records: dict[int, tuple[int, int]] = {}
         # Not replicated. When this replica last served a read, in monotonic seconds, or None.
         self.read_at_s: float | None = None
+        # The size with which the history's total includes this stream.
+        self.counted_bytes = 0
         self._row: list[bytes] = []
         self._row_bytes = 0
         # The positions of the first and last remaining rows, or 0 if there are none.

@@ -58,7 +58,7 @@ class ComparisonService:
         if request.step == pb.COMPARE_CLOSE:
             self._close(request.comparison_id)
         elif request.step == pb.COMPARE_NAMES:
-            reply.names.CopyFrom(_without_secrets(self._host.catalog or catalog_pb2.Catalog()))
+            reply.names.CopyFrom(_without_secrets(self._host.catalog_records.whole()))
         elif request.step == pb.COMPARE_READ:
             problem = await self._read_page(request.comparison_id, reply)
         elif self._host.level < COMPARISONS_LEVEL:

@@ -6,7 +6,7 @@ transactions, so each is listed once per partition. The report's size is bounded
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from heapq import nlargest
 from itertools import chain, islice
 from typing import NamedTuple
@@ -46,8 +46,8 @@ def open_votes(host: NodeHost) -> list[OpenVote]:
 class _Places:
     """Resolves table ids and stored keys to table names and key attributes, using this node's catalog."""
 
-    def __init__(self, catalog: catalog_pb2.Catalog | None) -> None:
-        self._tables = {table.table_id: table for table in catalog.tables} if catalog is not None else {}
+    def __init__(self, tables: Mapping[int, catalog_pb2.Table]) -> None:
+        self._tables = tables
 
     def may_exist(self, table_id: int) -> bool:
         """Return False for a deleted table. Its items are left out of the report, as their names are unknown."""
@@ -73,7 +73,7 @@ class _Places:
 
 def report(host: NodeHost, cluster_id: str) -> data_pb2.TransactionsReply:
     """Build the response to `Admin.Transactions`."""
-    places, statistics, votes = _Places(host.catalog), host.transactions, open_votes(host)
+    places, statistics, votes = _Places(host.catalog_records.tables.by_id), host.transactions, open_votes(host)
     reply = data_pb2.TransactionsReply(
         node_id=host.settings.node_id,
         cluster_id=cluster_id,

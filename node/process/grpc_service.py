@@ -219,6 +219,8 @@ class NodeService:
         if frame.catalog_version > session.catalog_version:
             self._tables.router_advanced(session.catalog_version, frame.catalog_version)
             session.catalog_version = frame.catalog_version
+        if frame.wants_whole_catalog:
+            self._host.resend_catalog(session)
         if frame.HasField("ping"):
             session.pong(frame.ping, self._host.latency_watch.lag.seconds)
         # Copy to a list, because iterating over a protobuf repeated field ends with a costly exception.
@@ -296,7 +298,7 @@ class NodeService:
 
     def _add_replicas(self, status: data_pb2.NodeStatus) -> None:
         host, catalog = self._host, self._host.catalog
-        streams = {stream.stream_id: stream for stream in catalog.streams} if catalog is not None else {}
+        streams = host.catalog_records.streams.by_id
         for group_id, partition in host.replicas.items():
             group = host.group(group_id).status()
             placed = moves.find(catalog, group_id) if catalog is not None else None

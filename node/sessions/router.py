@@ -76,6 +76,8 @@ class RouterSession:
         # Set once the router has opened a newer stream. Late operations on this stream must then be dropped.
         self.is_outdated = False
         self.catalog_version = 0
+        # The catalog version in the frames before the current one, and in all frames.
+        self._sent_version = self._pushed_version = 0
         # The highest cluster level that the router supports (wire.levels).
         self.level = 0
         # The router's latest measurement of this stream.
@@ -245,9 +247,19 @@ class RouterSession:
         self._add_bytes(size)
         self._touch()
 
+    def sent_catalog_version(self) -> int:
+        """The version that the next pushed changes must start from. They replace any others in the same frame."""
+        if not self._frame.HasField("catalog"):
+            self._sent_version = self._pushed_version
+        return self._sent_version
+
+    def forget_sent_catalog(self) -> None:
+        self._sent_version = self._pushed_version = 0
+
     def push_catalog(self, catalog: catalog_pb2.Catalog) -> None:
-        """Send the whole catalog with the next frame."""
+        """Send the catalog or its changes with the next frame."""
         self._frame.catalog.CopyFrom(catalog)
+        self._pushed_version = catalog.version
         self._touch()
 
     def push_leader(self, partition: int, leader: str | None, term: int) -> None:

@@ -47,6 +47,7 @@ NUMBER_KEYED_ROWS: Final = 2
 # The length of a mark's replicated part. If the marked rows have a different prefix than the mark, that prefix follows.
 MARK_BYTES: Final = 2
 DROPPED_TABLE: Final = OWN_RECORDS + b"dropped"
+# The catalog, or its head. Its tables and streams then follow under `CATALOG id(8)` (node.machine.catalog).
 CATALOG: Final = OWN_RECORDS + b"catalog"
 INDEX: Final = OWN_RECORDS + b"index"
 BACKFILL: Final = OWN_RECORDS + b"backfill"

@@ -23,7 +23,7 @@ from router.operations.replicas.table_settings import with_shared_change
 from router.operations.tables import check_key, denied, find_any
 from router.routing.pending import Failure
 from topology.catalog.table_changes import CHANGE_IDS_MAX
-from topology.catalog.tables import CREATING, DELETING, NO_TABLES, TableInfo, TablesByName, tables_of
+from topology.catalog.tables import CREATING, DELETING, TableInfo, TablesByName, tables_of
 from wire import catalog_pb2 as pb
 from wire.levels import CHANGE_IDS_LEVEL
 
@@ -78,7 +78,7 @@ def still_in_use(state: pb.TableState, name: str) -> DynamoError:
 
 
 def info_of(table: pb.Table) -> TableInfo:
-    (info,) = tables_of(pb.Catalog(tables=[table]), NO_TABLES).by_id.values()
+    (info,) = tables_of(pb.Catalog(tables=[table])).by_id.values()
     return info
 
 

@@ -22,19 +22,18 @@ from wire.levels import STREAMS_LEVEL
 
 def new_stream(services: Services, call: Call, table_name: str, view_type: str, consumer: str = "") -> pb.Stream:
     """Build a stream for a catalog command. Raises LimitExceededException, or ValidationException during an upgrade."""
-    streams = services.copy.streams
     require_level(services, call, STREAMS_LEVEL, "Streams")
-    if len(streams) >= limits.STREAMS_MAX:
+    if len(services.copy.streams) >= limits.STREAMS_MAX:
         raise limit_exceeded(
             f"Subscriber limit exceeded: There is a limit of {limits.STREAMS_MAX} streams, including disabled "
             "streams whose retention period has not expired"
         )
     # The creation time is the stream's label, so it must be later than earlier streams' despite clock skew.
-    taken = [stream.created_at_ms + 1 for stream in streams.values() if stream.table_name == table_name]
+    earliest_ms = services.copy.stream_index.last_created_at_ms(table_name) + 1
     new_image, old_image = IMAGES[view_type]
     return pb.Stream(
         view=pb.StreamView(new_image=new_image, old_image=old_image),
-        created_at_ms=max([services.clock.wall_ms(), *taken]),
+        created_at_ms=max(services.clock.wall_ms(), earliest_ms),
         consumer=consumer,
     )
 

@@ -12,8 +12,9 @@ from dataclasses import dataclass
 from router import limits
 from router.routing.partition_map import PartitionMap
 from topology.base.tunables import effective_value
-from topology.catalog.streams import StreamInfo, streams_of
-from topology.catalog.tables import NO_TABLES, TableInfo, TablesByName, tables_of
+from topology.catalog.records import CatalogRecords
+from topology.catalog.streams import StreamIndex
+from topology.catalog.tables import NO_TABLES, TableInfo, TablesByName, with_changes
 from wire import catalog_pb2 as pb
 from wire import data_pb2
 
@@ -32,11 +33,12 @@ class CatalogCopy:
         """`stream_delay_ms` is the value in cluster.yaml, which the catalog can override."""
         self._stream_delay_setting_ms = self.stream_delay_ms = stream_delay_ms
         # Read-only for callers.
-        self.catalog = pb.Catalog()
-        # Keyed by ARN.
-        self.streams: dict[str, StreamInfo] = {}
-        # The streams that feed the archive, keyed by `consumer`.
-        self.recordings: dict[str, pb.Stream] = {}
+        self.records = CatalogRecords()
+        # The catalog without its tables and streams.
+        self.catalog = self.records.head
+        # These change in place, so copy them to iterate across an await or in a thread.
+        self.stream_index = StreamIndex()
+        self.streams, self.recordings = self.stream_index.readable, self.stream_index.recordings
         self.region_links: list[pb.RegionLink] = []
         self.tables: TablesByName = NO_TABLES
         # The replicas of strongly consistent global tables, keyed by table id.
@@ -60,25 +62,27 @@ class CatalogCopy:
         return bool(self._watches)
 
     def replace(self, catalog: pb.Catalog) -> bool:
-        """Adopt `catalog` if it is newer, and return whether it was. Watches and listeners run after the change.
+        """Adopt a catalog or its changes if newer, and return whether so. Watches and listeners run after the change.
 
-        Raises ValueError, and leaves the copy unchanged, if the ring has a gap. No leader commits such a catalog.
+        Raises ChangesDoNotFit, or ValueError if the ring has a gap, which no leader commits. Both change nothing.
         """
         if catalog.version <= self.version:
             return False
-        partition_map = self._map_of(catalog)
-        self.tables = tables_of(catalog, self.tables)
-        self.catalog = catalog
+        partition_map, records = PartitionMap(catalog), self.records
+        records.load(catalog)
+        replaced = records.end_update()
+        self.catalog = catalog = records.head
+        changed = {table_id: records.tables.by_id.get(table_id) for table_id in replaced.tables}
+        self.tables = with_changes(self.tables, catalog, changed)
         self.strong_tables = {
             table_id: table
-            for table_id, table in self.tables.by_id.items()
+            for table_id, table in self.tables.with_background_work.items()
             if table.global_table is not None and table.global_table.is_strong
         }
-        self.partition_map = partition_map
+        self.partition_map = self._extended_map() if self._unrecorded_children else partition_map
         self.level = catalog.level
         self.region_links = list(catalog.region_links)
-        self.streams = streams_of(catalog, self.streams)
-        self.recordings = {stream.consumer: stream for stream in catalog.streams if stream.job_json}
+        self.stream_index.update(replaced.streams, records.streams.by_id)
         self.stream_delay_ms = effective_value(catalog, "stream_delay_ms", self._stream_delay_setting_ms)
         self._settle([watch for watch in self._watches if watch.is_met(self.tables)], met=True)
         for listener in self.listeners:
@@ -97,18 +101,16 @@ class CatalogCopy:
             pb.Partition(id=one.partition, first_hash=one.first_hash, parent=parent, replicas=known.replicas[parent])
             for one in moved.children[known.splits[parent] :]
         ]
-        self.partition_map = self._map_of(self.catalog)
+        self.partition_map = self._extended_map()
         for listener in self.listeners:
             listener()
         return True
 
-    def _map_of(self, catalog: pb.Catalog) -> PartitionMap:
-        if not self._unrecorded_children:
-            return PartitionMap(catalog)
-        recorded = {one.id for one in catalog.partitions}
+    def _extended_map(self) -> PartitionMap:
+        recorded = {one.id for one in self.catalog.partitions}
         self._unrecorded_children = [one for one in self._unrecorded_children if one.id not in recorded]
         extended = pb.Catalog()
-        extended.CopyFrom(catalog)
+        extended.CopyFrom(self.catalog)
         extended.partitions.extend(self._unrecorded_children)
         return PartitionMap(extended)
 

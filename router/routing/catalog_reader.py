@@ -1,7 +1,7 @@
 """Strongly consistent catalog reads, which operations request before they report a table as missing.
 
 Invariants: a request is served by a read that started after the request arrived. At most one read is in flight, and it
-serves all requests that were waiting when it started. The larger the catalog, the longer the interval between reads
+serves all requests that were waiting when it started. The larger the result, the longer the interval between reads
 (limits.CATALOG_READ_BYTES_PER_MS).
 """
 
@@ -12,9 +12,11 @@ from typing import Protocol
 
 from dynamo.errors import DynamoError, internal_server_error, service_unavailable
 from router import limits
+from router.routing.catalog_copy import CatalogCopy
 from router.routing.pending import Failure, Pending
 from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2, data_pb2
+from wire.levels import CATALOG_CHANGES_LEVEL
 
 Confirmed = Callable[[DynamoError | None], None]
 
@@ -24,16 +26,17 @@ class ReadPort(Protocol):
 
     def call_later(self, delay_ms: int, callback: Callable[[], None]) -> None: ...
 
-    def catalog_received(self, catalog: catalog_pb2.Catalog) -> None:
-        """Update the catalog copy if `catalog` is newer."""
+    def catalog_received(self, catalog: catalog_pb2.Catalog) -> bool:
+        """Update the catalog copy if `catalog` is newer. Return False if it holds changes that do not fit the copy."""
         ...
 
 
 class _Read(Pending):
     __slots__ = ("_reader",)
 
-    def __init__(self, reader: CatalogReader) -> None:
+    def __init__(self, reader: CatalogReader, since_version: int) -> None:
         super().__init__(data_pb2.CATALOG_READ, CATALOG_PARTITION)
+        self.key = since_version.to_bytes(8) if since_version else b""
         self._reader = reader
 
     def complete(self, result: data_pb2.Result) -> None:
@@ -46,8 +49,9 @@ class _Read(Pending):
 class CatalogReader:
     """Coalesces the requests for an up-to-date catalog copy into shared strong reads."""
 
-    def __init__(self, port: ReadPort) -> None:
+    def __init__(self, port: ReadPort, copy: CatalogCopy) -> None:
         self._port = port
+        self._copy = copy
         self._waiting: list[Confirmed] = []
         self._served: list[Confirmed] = []
         self._reading = False
@@ -72,7 +76,7 @@ class CatalogReader:
         if self._interval_ms:
             self._in_cooldown = True
             self._port.call_later(self._interval_ms, self._cooldown_ended)
-        self._port.submit(_Read(self))
+        self._port.submit(_Read(self, self._copy.version if self._copy.level >= CATALOG_CHANGES_LEVEL else 0))
 
     def _cooldown_ended(self) -> None:
         self._in_cooldown = False
@@ -80,16 +84,18 @@ class CatalogReader:
 
     def read_ended(self, result: data_pb2.Result | None, error: DynamoError | None) -> None:
         """Apply the result of the read in flight, call back its waiters, and start the next read if one is needed."""
-        self._reading = False
-        served, self._served = self._served, []
+        served = self._served
         self._interval_ms = limits.CATALOG_READ_INTERVAL_MS_MAX
         if result is not None:
             if result.status == data_pb2.OK and result.item:
                 self._interval_ms = min(self._interval_ms, len(result.item) // limits.CATALOG_READ_BYTES_PER_MS)
-                self._port.catalog_received(catalog_pb2.Catalog.FromString(result.item))
+                if not self._port.catalog_received(catalog_pb2.Catalog.FromString(result.item)):
+                    self._port.submit(_Read(self, 0))
+                    return
             else:
                 # An empty OK means that the cluster is so new that its leader has not written the first catalog.
                 error = service_unavailable() if result.status == data_pb2.OK else internal_server_error()
+        self._reading, self._served = False, []
         for callback in served:
             callback(error)
         self._begin()

@@ -27,6 +27,7 @@ from router.routing.state import RoutingState
 from runtime.clock import Clock
 from runtime.logs import get_logger
 from runtime.tasks import TaskOwner
+from topology.catalog.records import ChangesDoNotFit
 from topology.settings.certificates import certificates_of
 from topology.settings.cluster import ClusterSettings
 from wire import catalog_pb2, data_pb2
@@ -309,8 +310,8 @@ class Dispatcher:
             self.state.node_responded(node_id, now_s, frame.hybrid_time)
             self._responded_s[node_id] = now_s
         # Apply the catalog and the hints first, so that rejected operations are rerouted with the latest information.
-        if frame.HasField("catalog"):
-            self.catalog_received(frame.catalog)
+        if frame.HasField("catalog") and not self.catalog_received(frame.catalog):
+            self._links[node_id].request_whole_catalog()
         for hint in frame.leaders[:]:
             self.state.leader_hint(node_id, hint.partition, hint.leader, hint.term, now_s)
         state = self.state
@@ -325,19 +326,26 @@ class Dispatcher:
         if self._copy.learn_split(parent, moved) and self._copy.partition_map is not None:
             self.state.map_changed(self._copy.partition_map, self._now_s())
 
-    def catalog_received(self, catalog: catalog_pb2.Catalog) -> None:
-        """Adopt `catalog` if it is newer, and send every node the acknowledgement that tables need to become ACTIVE."""
+    def catalog_received(self, catalog: catalog_pb2.Catalog) -> bool:
+        """Adopt `catalog` if it is newer, and send every node the acknowledgement that tables need to become ACTIVE.
+
+        Returns False if it holds changes that do not fit this router's copy.
+        """
         try:
             if not self._copy.replace(catalog):
-                return
+                return True
+        except ChangesDoNotFit:
+            log.warning("catalog_changes_do_not_fit", version=catalog.version, own_version=self._copy.version)
+            return False
         except ValueError as error:
             log.error("catalog_refused", version=catalog.version, reason=str(error))
-            return
+            return True
         partition_map = self._copy.partition_map
         assert partition_map is not None, "replace has just set it"
-        log.info("catalog_replaced", version=catalog.version, tables=len(catalog.tables))
+        log.info("catalog_replaced", version=catalog.version, tables=len(self._copy.tables.by_id))
         self._update_nodes(catalog)
         self.state.map_changed(partition_map, self._now_s())
         if self.acknowledges_catalog:
             for link in self._links.values():
                 link.acknowledge(catalog.version)
+        return True

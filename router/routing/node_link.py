@@ -98,6 +98,7 @@ class NodeLink:
         self._detours = detours
         self._call: _Call | None = None
         self._catalog_version = 0
+        self._wants_whole_catalog = False
         self._acknowledge = False
         self._ping: pb.Ping | None = None
         self._wake = asyncio.Event()
@@ -113,6 +114,10 @@ class NodeLink:
         """Report to the node which catalog version this router is using."""
         self._catalog_version = catalog_version
         self._acknowledge = True
+        self._wake.set()
+
+    def request_whole_catalog(self) -> None:
+        self._wants_whole_catalog = self._acknowledge = True
         self._wake.set()
 
     def ping(self, ping: pb.Ping) -> None:
@@ -302,6 +307,7 @@ class NodeLink:
         if self._acknowledge:
             self._acknowledge = False
             frame.catalog_version = self._catalog_version
+            frame.wants_whole_catalog, self._wants_whole_catalog = self._wants_whole_catalog, False
         self._counts.frames_sent += 1
         return frame
 

@@ -71,7 +71,8 @@ class Scaler:
         copy = self._cluster.copy
         if self._catalog_version != copy.version and copy.level >= CAPACITY_LEVEL:
             self._catalog_version = copy.version
-            found = (target for table in copy.tables.by_id.values() if table.is_active for target in targets_of(table))
+            tables = copy.tables.with_background_work.values()
+            found = (target for table in tables if table.is_active for target in targets_of(table))
             self._targets = {(one.resource_number, one.is_write): one for one in found if one.policy is not None}
             self._last_used_ms = {key: at_ms for key, at_ms in self._last_used_ms.items() if key in self._targets}
             self._first_seen = {key: seen for key, seen in self._first_seen.items() if key in self._targets}

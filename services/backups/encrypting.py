@@ -23,7 +23,7 @@ from wire import catalog_pb2
 
 
 def _waiting_tables(cluster: Cluster) -> list[TableInfo]:
-    return [table for table in cluster.copy.tables.by_id.values() if table.has_plaintext_archive]
+    return [table for table in cluster.copy.tables.with_background_work.values() if table.has_plaintext_archive]
 
 
 async def follow_catalog(context: Context, jobs: list[Job]) -> None:

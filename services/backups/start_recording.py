@@ -31,10 +31,10 @@ def recording_name(kind: str, job_id: str) -> str:
 
 def new_recording(cluster: Cluster, table: TableInfo, job: Job) -> catalog_pb2.Stream:
     """Build the stream of a new recording for a catalog command. Raises LimitExceededException."""
-    if len(table.recordings) >= RECORDINGS_OF_TABLE_MAX or len(cluster.copy.recordings) >= limits.STREAMS_MAX:
+    if len(table.recordings) >= RECORDINGS_OF_TABLE_MAX or len(cluster.copy.recordings) >= limits.RECORDINGS_MAX:
         raise limit_exceeded(
             f"Subscriber limit exceeded: Only {RECORDINGS_OF_TABLE_MAX} backups of a table can be created at a time, "
-            f"and {limits.STREAMS_MAX} backups and tables with recovery can be recorded"
+            f"and {limits.RECORDINGS_MAX} backups and tables with recovery can be recorded"
         )
     defers_rows = cluster.copy.level >= DEFERRED_ROWS_LEVEL
     return catalog_pb2.Stream(

@@ -30,9 +30,9 @@ def _resource_ids(table: TableInfo | None) -> set[int]:
 
 
 def deleted_between(before: TablesByName, after: TablesByName) -> set[int]:
-    """The ids of the tables and global indexes that were deleted between two catalog versions."""
-    changed = [table for table in before.by_id.values() if after.by_id.get(table.table_id) is not table]
-    return {one for table in changed for one in _resource_ids(table) - _resource_ids(after.by_id.get(table.table_id))}
+    """The ids of the tables and global indexes that were deleted between two consecutive views."""
+    pairs = [(before.by_id.get(table_id), after.by_id.get(table_id)) for table_id in after.changed_ids]
+    return {one for old, new in pairs for one in _resource_ids(old) - _resource_ids(new)}
 
 
 async def delete_items(cluster: Cluster, resource_id: int, between: tuple[str, str] | None = None) -> None:
@@ -49,7 +49,7 @@ async def delete_items(cluster: Cluster, resource_id: int, between: tuple[str, s
 async def sweep(cluster: Cluster) -> None:
     """Scan the hidden table, and delete expired items and those of deleted tables. Raises DynamoError."""
     catalog = cluster.copy.catalog
-    tables = [table for table in catalog.tables if table.state != DELETING]
+    tables = [table for table in cluster.copy.records.tables.by_id.values() if table.state != DELETING]
     # Hidden indexes count too, because they are about to replace visible ones.
     live = {table.table_id for table in tables} | {index.index_id for table in tables for index in table.indexes}
     expired_ms = cluster.steady_clock.wall_ms() - cluster.settings.capacity.history_hours * HOUR_MS - MINUTE_MS

@@ -42,10 +42,10 @@ def new_group(cluster: Cluster, region: str, *, is_strong: bool = False, is_lega
 
 def new_outbox(cluster: Cluster, table_name: str, group: pb.GlobalTable) -> pb.Stream:
     """Return the definition of a member's outbox and job, for a catalog command. Raises LimitExceededException."""
-    if len(cluster.copy.recordings) >= limits.STREAMS_MAX:
+    if len(cluster.copy.recordings) >= limits.RECORDINGS_MAX:
         raise limit_exceeded(
-            f"Subscriber limit exceeded: Only {limits.STREAMS_MAX} replicas, backups and tables with recovery can be "
-            "recorded"
+            f"Subscriber limit exceeded: Only {limits.RECORDINGS_MAX} replicas, backups and tables with recovery can "
+            "be recorded"
         )
     job = Job(REPLICATION, job_id_of(group), {"table_name": table_name, "region": own_member(group).region})
     return pb.Stream(

@@ -29,8 +29,8 @@ STOP_S_MAX: Final = 3.0
 def work_indicators(copy: CatalogCopy) -> list[int]:
     """Return a list that changes whenever there may be new work, and is empty if there has never been any."""
     table = copy.tables.find(SYSTEM_REGION, TABLE)
-    hidden = [stream.stream_id for stream in copy.streams.values() if stream.consumer] + list(jobs_in_catalog(copy))
-    hidden += [one.table_id for one in copy.tables.by_id.values() if one.has_plaintext_archive]
+    hidden = [stream.stream_id for stream in copy.stream_index.hidden.values()] + list(jobs_in_catalog(copy))
+    hidden += [one.table_id for one in copy.tables.with_background_work.values() if one.has_plaintext_archive]
     hidden += [one.table_id for one in copy.tables.with_watched_keys()]
     return hidden if table is None else [table.table_id, table.revision, *hidden]
 

@@ -69,7 +69,7 @@ class Job:
 
 def jobs_in_catalog(copy: CatalogCopy) -> dict[int, bytes]:
     """Return the encoded jobs that the catalog holds: a recording's by stream id, and a table load's by table id."""
-    loads = {table.table_id: table.load_job_json for table in copy.tables.by_id.values() if table.load_job_json}
+    loads = {key: table.load_job_json for key, table in copy.tables.with_background_work.items() if table.load_job_json}
     return loads | {stream.stream_id: stream.job_json for stream in copy.recordings.values()}
 
 

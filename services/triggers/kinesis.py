@@ -37,7 +37,7 @@ _HEADERS: Final = {"Content-Type": "application/x-amz-json-1.1", "X-Amz-Target":
 async def follow_catalog(context: Context, jobs: list[Job]) -> None:
     """Add a delivery job for each Kinesis destination's hidden stream, and remove the jobs whose stream is gone."""
     known = {job.spec["EventSourceArn"]: job for job in jobs}
-    streams = context.copy.streams
+    streams = context.copy.stream_index.hidden.copy()
     for arn, stream in streams.items():
         if stream.consumer.startswith(CONSUMER_PREFIX) and arn not in known:
             spec = {"EventSourceArn": arn, "StreamArn": stream.consumer.removeprefix(CONSUMER_PREFIX)}

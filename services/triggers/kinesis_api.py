@@ -103,9 +103,8 @@ def describe_destinations(services: Services, call: Call, request: dict[str, Any
 
 def _newest_stream(services: Services, table: TableInfo, arn: str) -> StreamInfo | None:
     wanted = table.table_id, CONSUMER_PREFIX + arn
-    return next(
-        (one for one in reversed(services.copy.streams.values()) if (one.table_id, one.consumer) == wanted), None
-    )
+    hidden = services.copy.stream_index.hidden.values()
+    return next((one for one in reversed(hidden) if (one.table_id, one.consumer) == wanted), None)
 
 
 def _active(table: TableInfo, arn: str, action: str) -> dict[str, str]:

@@ -209,7 +209,9 @@ class Cluster:
         for host in hosts:
             if host.catalog_version != catalog.version:
                 return f"{host.settings.node_id} has catalog {host.catalog_version} instead of {catalog.version}"
-        return stale_node_list(catalog, self.machines.values()) or self._pending_router_work(catalog.version)
+            if host.catalog_records.whole() != catalog:
+                return f"{host.settings.node_id} has other contents in catalog {catalog.version}"
+        return stale_node_list(catalog, self.machines.values()) or self._pending_router_work(catalog)
 
     def leftover_data(self) -> str:
         """Describe data that a moved replica has left on a running node's disk, or return "" if there is none."""
@@ -227,13 +229,15 @@ class Cluster:
         if left := self.leftover_data():
             raise self.world.violation(left)
 
-    def _pending_router_work(self, newest: int) -> str:
+    def _pending_router_work(self, newest: catalog_pb2.Catalog) -> str:
         for router in self.routers.values():
             if router.process is None:
                 return f"{router.router_id} is down"
             core = router.process.core
-            if core.copy.version != newest:
-                return f"{router.router_id} serves catalog {core.copy.version} instead of {newest}"
+            if core.copy.version != newest.version:
+                return f"{router.router_id} serves catalog {core.copy.version} instead of {newest.version}"
+            if core.copy.records.whole() != newest:
+                return f"{router.router_id} has other contents in catalog {newest.version}"
             if len(core.dispatcher.state.live_nodes) != len(self.machines):
                 return f"{router.router_id} is connected only to {sorted(core.dispatcher.state.live_nodes)}"
             if not core.dispatcher.state.idle:

@@ -16,9 +16,9 @@ from typing import NamedTuple
 import orjson
 
 from dynamo.streams.names import sequence_number
-from node.background.expiry import expiring_tables, sweep_slice
+from node.background.expiry import expiring, sweep_slice
 from node.background.leaders import RETRY_S, SETTLED_S, has_backlog
-from node.background.lifecycle import BEING_BUILT, REPORT_TIMEOUT_S, unsettled_tables
+from node.background.lifecycle import BEING_BUILT, REPORT_TIMEOUT_S, is_unsettled
 from node.background.move_steps import preferred_leader
 from node.machine.stream import StreamRecords
 from node.membership.planner import SIZES_TIMEOUT_S
@@ -178,7 +178,7 @@ def _rewrites(view: ClusterSnapshot) -> Samples:
 
 def _table_work(view: ClusterSnapshot) -> Hashable:
     work = tuple(one.measure for row in (_backfills, _feeds, _rewrites) for one in row(view))
-    return tuple(table.revision for table in unsettled_tables(view.catalog)), work
+    return tuple(table.revision for table in filter(is_unsettled, view.catalog.tables)), work
 
 
 def _is_left_to_worker(table: pb.Table) -> bool:
@@ -196,7 +196,7 @@ def _is_only_purging(table: pb.Table) -> bool:
 
 def _table_changes(view: ClusterSnapshot) -> Samples:
     """Sample the tables and indexes that are being created, deleted or encrypted."""
-    for table in unsettled_tables(view.catalog):
+    for table in filter(is_unsettled, view.catalog.tables):
         if not (_is_left_to_worker(table) or _is_only_purging(table)):
             builds_index = table.state != pb.TABLE_DELETING and any(one.state in BEING_BUILT for one in table.indexes)
             is_healthy = view.can_serve and not (builds_index and view.is_waiting(BUILDING_AN_INDEX))
@@ -227,7 +227,7 @@ def _transactions(view: ClusterSnapshot) -> Samples:
 
 
 def _expiries(view: ClusterSnapshot) -> Samples:
-    for table in expiring_tables(view.catalog):
+    for table in filter(None, map(expiring, view.catalog.tables)):
         for group_id, state in view.states.items():
             # Reading the clock would change it. It ignores a forward jump until the jump has lasted.
             now_s = copy(view.leaders[group_id].expiry_clock).wall_ms() // 1000

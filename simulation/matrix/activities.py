@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Any, ClassVar
 
-from node.background.lifecycle import unsettled_tables
+from node.background.lifecycle import is_unsettled
 from node.hosting.timer import INTERVAL_S
 from replication.group import ReplicationSettings
 from simulation.base.cache_misses import CacheMisses
@@ -101,7 +101,7 @@ class Activity:
 
     def pending(self) -> Iterator[str]:
         """Describe the work of the workloads that has not finished."""
-        tables = (table for table in unsettled_tables(self.catalog) if not is_encrypting(table))
+        tables = (table for table in filter(is_unsettled, self.catalog.tables) if not is_encrypting(table))
         yield from (f"table {table.name} is still changing" for table in tables)
         yield from (f"transaction {one.hex()} is open" for one in self.cluster.checks.transactions.open)
         yield from (f"{one.name} waits for responses" for one in self.writers if one.busy_workers)

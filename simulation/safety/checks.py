@@ -309,10 +309,10 @@ class Checks:
                 if not self.may_have_lost:
                     self.ranges.leads(node_id, partition)
             if before is None or before[0] != position[0]:
-                self.trims.record_stream_arns(host.catalog)
+                self.trims.record_stream_arns(host.manager.catalog.whole())
                 self._check_state(name, partition, store)
                 if group_id == CATALOG_PARTITION and host.catalog is not None:
-                    self.on_catalog(host.catalog)
+                    self.on_catalog(host.catalog_records.whole())
         return has_changed
 
     def _check_order(self, name: str, first: int, position: _Position, before: _Position | None) -> None:
@@ -394,6 +394,9 @@ class Checks:
         group_id = replica.group.group_id
         applied = keyspace.decode_applied(store.get(Family.META, keyspace.applied_key(group_id)))
         self.trims.observe(group_id, replica.state.history, self._world.now)
+        history = replica.state.history
+        if history.size_bytes != sum(stream.size_bytes for stream in history.streams.values()):
+            raise self._world.violation(f"{name}: the size of the history differs from the sum of its streams")
         self.on_state(replica)
         assert isinstance(store.sums, RangeSums)
         prefix = keyspace.prefix(group_id, replica.state.generation)

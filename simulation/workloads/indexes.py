@@ -165,7 +165,7 @@ class Indexes(Registers):
             raise self.violation(f"index {index.name!r} is filled and differs from the items: {lacking[:5]}")
 
     def _newest_table(self) -> catalog_pb2.Table | None:
-        catalogs = [process.host.catalog for process in self.context.processes()]
+        catalogs = [process.host.manager.catalog.whole() for process in self.context.processes()]
         known = [catalog for catalog in catalogs if catalog is not None]
         newest = max(known, key=lambda catalog: catalog.version, default=None)
         tables = newest.tables if newest is not None else ()

@@ -7,6 +7,7 @@ from typing import Any
 
 import orjson
 import pytest
+from changing_catalog import records_of
 from refusals import refusal
 
 from cli.throttle import check_budget, parse_words
@@ -179,11 +180,11 @@ def test_the_status_mentions_throttling_only_when_it_is_on() -> None:
 
 def test_backfill_of_an_added_index_is_rate_limited_when_throttling_is_on() -> None:
     on, catalog = CapacitySettings(throttling=True), catalog_with(pb.INDEX_BACKFILLING)
-    assert backfill_rates(catalog, on) == {INDEX: 5}
-    assert backfill_rates(catalog, CapacitySettings()) == {}
-    assert backfill_rates(catalog_with(pb.INDEX_BACKFILLING, pb.TABLE_CREATING), on) == {}
+    assert backfill_rates(records_of(catalog), on) == {INDEX: 5}
+    assert backfill_rates(records_of(catalog), CapacitySettings()) == {}
+    assert backfill_rates(records_of(catalog_with(pb.INDEX_BACKFILLING, pb.TABLE_CREATING)), on) == {}
     catalog.throttling.add(table_id=FIRST, is_on=True, left=1, is_frozen=True)
-    assert backfill_rates(catalog, on) == {}
+    assert backfill_rates(records_of(catalog), on) == {}
 
 
 def test_backfill_pauses_while_it_is_over_its_write_capacity_budget() -> None:

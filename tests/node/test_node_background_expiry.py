@@ -17,7 +17,7 @@ from node.background.expiry import (
     SLICE_S,
     ExpiringTable,
     ExpirySweeper,
-    expiring_tables,
+    expiring,
     sweep_slice,
 )
 from node.machine.entries import LOG_ENTRY_VERSION
@@ -112,7 +112,7 @@ TABLES = {
 def test_only_active_tables_with_ttl_enabled_are_swept(
     candidate: catalog_pb2.Table, expected: list[ExpiringTable]
 ) -> None:
-    assert expiring_tables(catalog_pb2.Catalog(tables=[candidate])) == expected
+    assert list(filter(None, [expiring(candidate)])) == expected
 
 
 # ---------------------------------------------------------------------------------------------- sweeps on a cluster

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 import pytest
+from changing_catalog import records_of
 
 from node.background.lifecycle import (
     REPORT_TIMEOUT_S,
@@ -16,7 +17,7 @@ from node.background.lifecycle import (
     drops_of_retired,
     entries_for,
     has_changes,
-    unsettled_tables,
+    is_unsettled,
     without_tables,
 )
 from wire import catalog_pb2 as pb
@@ -27,6 +28,10 @@ pytestmark = pytest.mark.unit
 TABLE, FIRST, SECOND = 10, 11, 12
 PARTITIONS = (1, 2, 3)
 KEY = pb.KeyAttribute(name="pk", type=pb.KEY_S)
+
+
+def unsettled_tables(catalog):
+    return list(filter(is_unsettled, catalog.tables))
 
 
 @dataclass
@@ -327,9 +332,10 @@ def test_catalog_remembers_a_deleted_table_until_every_partition_has_dropped_it(
 def test_catalog_comparison_without_tables_still_detects_changed_settings() -> None:
     emptied = catalog_of(pb.TABLE_CREATING, version=6)
     emptied.MergeFrom(pb.Catalog(resets=1, last_reset_id=9, next_table_id=11, retired_ids=[9], cleanups=1))
-    assert without_tables(emptied) == without_tables(catalog_of(pb.TABLE_DELETING))
+    before = without_tables(records_of(catalog_of(pb.TABLE_DELETING)).head)
+    assert without_tables(records_of(emptied).head) == before
     emptied.replica_delay_ms = 5
-    assert without_tables(emptied) != without_tables(catalog_of(pb.TABLE_DELETING))
+    assert without_tables(records_of(emptied).head) != before
 
 
 def commands_after_backfill(catalog: pb.Catalog, book: ReportBook, now: float) -> list[tuple[str, int, int]]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from changing_catalog import records_of
 
 from node.base.disk_space import DiskSpace
 from node.indexing.partition_map import BATCH_BYTES_MAX, BATCH_BYTES_MIN, CatalogCluster, CatalogUnknown
@@ -33,7 +34,7 @@ class CatalogHolder:
 def view(holder: CatalogHolder, partitions: int = 2) -> CatalogCluster:
     replicas = dict.fromkeys(range(partitions), ("n1", "n2", "n3"))
     return CatalogCluster(
-        lambda: holder.newest,
+        lambda: records_of(holder.newest or catalog_pb2.Catalog()),
         replicas,
         leader_of=lambda _: None,
         send=lambda *_: None,

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from types import SimpleNamespace
 
 import pytest
+from changing_catalog import records_of
 
 from node.machine.entries import LOG_ENTRY_VERSION
 from node.machine.state import PartitionState
@@ -120,7 +121,7 @@ def test_rebuilding_replica_refuses_a_comparison(node: Node) -> None:
 def test_names_contain_no_key_material(node: Node) -> None:
     secret = b"SECRET"
     table = {"name": "Music", "hash_key": secret, "key": {"data_key": secret}, "indexes": [{"hash_key": secret}]}
-    node.host.catalog = catalog_pb2.Catalog(tables=[table], encryption={"secret": secret})
+    node.host.catalog_records = records_of(catalog_pb2.Catalog(tables=[table], encryption={"secret": secret}))
     reply = node.call(pb.COMPARE_NAMES)
     assert reply.names.tables[0].name == "Music"
     assert secret not in reply.SerializeToString()

@@ -8,6 +8,7 @@ import pytest
 
 from node.background.lifecycle import entries_for
 from node.encryption import steps
+from node.encryption.steps import is_involved
 from node.machine.entries import ENCRYPTION_ENTRY_VERSION
 from topology.catalog.state_machine import CatalogState, bootstrap_catalog
 from topology.catalog.tables import CAPACITY_TABLE, SYSTEM_REGION, tables_of
@@ -215,4 +216,5 @@ def test_table_encryption_finishes_only_after_usage_history_is_encrypted():
     for state, finishes in ((pb.ENCRYPTION_PURGING, False), (pb.ENCRYPTED, True)):
         history = pb.Table(table_id=2, region=SYSTEM_REGION, name=CAPACITY_TABLE, encryption=state)
         catalog = pb.Catalog(nodes=[pb.Node(id=node) for node in NODES], tables=[table, history])
-        assert bool(Leader().coordinator.entries(catalog, [table], reports, 0, 0.0)) == finishes
+        involved = list(filter(is_involved, catalog.tables))
+        assert bool(Leader().coordinator.entries(catalog, involved, reports, 0, 0.0)) == finishes

@@ -6,6 +6,7 @@ import asyncio
 from dataclasses import replace
 
 import pytest
+from changing_catalog import records_of
 from moving_support import GROUP, TABLE_ID, MovingCluster
 
 from cli.inspection.agreement import compare
@@ -96,7 +97,7 @@ def test_gsi_update_batches_stay_within_size_limits_with_many_partitions():
     for number, first_hash in enumerate(initial_boundaries(64), start=1):
         catalog.partitions.add(id=number, first_hash=first_hash, replicas=FIRST_NODES, parent=int(number > 1))
     cluster = CatalogCluster(
-        lambda: catalog,
+        lambda: records_of(catalog),
         {1: FIRST_NODES},
         leader_of=lambda _: None,
         send=lambda *_: None,

@@ -6,11 +6,12 @@ import weakref
 from typing import Any
 
 import pytest
+from changing_catalog import records_of
 from node_support import end_turn, stage_snapshot
 
 from dynamo.records import encode_record
 from node.background.stream_ages import GRACE_S
-from node.background.streams import STREAMS_PER_PASS, StreamUpkeep
+from node.background.streams import STREAMS_PER_TURN, TURN_INTERVAL_S, StreamUpkeep
 from node.evaluation.raw_pages import read_base_page
 from node.evaluation.stream_pages import read_page
 from node.leader.recordings import recording_state
@@ -53,6 +54,8 @@ class Partition:
         self.now_ms += duration_ms
         self.slept_ms += duration_ms
 
+    pass_interval_ms = int(1000 * TURN_INTERVAL_S) + 1
+
     def monotonic(self) -> float:
         return (self.now_ms - self.slept_ms) / 1000 * self.monotonic_rate
 
@@ -93,7 +96,8 @@ class Partition:
     ) -> list[str | None]:
         """Run one pass, apply the commands that it proposes, and return their kinds."""
         self.end_turn()
-        upkeep.begin_pass(catalog)
+        self.now_ms += self.pass_interval_ms
+        upkeep.begin_pass(records_of(catalog))
         entries = list(upkeep.entries_for(1, self.state.history, bytes_max))
         for entry in entries:
             self.apply(entry)
@@ -267,7 +271,7 @@ def test_a_disabled_stream_is_kept_for_its_retention_period_despite_a_clock_jump
     catalog.streams[0].state, catalog.streams[0].disabled_at_ms = catalog_pb2.STREAM_DISABLED, partition.now_ms
     partition.ahead_ms, removals = 2 * DAY_MS, []
     for _ in range(3):
-        upkeep.begin_pass(catalog)
+        upkeep.begin_pass(records_of(catalog))
         removals.append(len(list(upkeep.commands([]))))
         partition.now_ms += DAY_MS * 2 // 3
     assert removals == [0, 0, 1]
@@ -285,10 +289,29 @@ def test_a_full_stream_store_refuses_writes_or_trims_as_configured(partition: Pa
     assert len(partition.changes()) == (100 if when_full == "throttle" else 44)
 
 
-def test_stream_maintenance_handles_a_limited_number_of_streams_per_pass() -> None:
+def test_settled_streams_take_turns_however_many_passes_run() -> None:
     partition = Partition()
-    upkeep, catalog = StreamUpkeep(StreamSettings(), partition), catalog_of(STREAMS_PER_PASS + 1)
-    assert sorted(len(partition.run_upkeep(upkeep, catalog)) for _ in range(3)) == [0, 1, STREAMS_PER_PASS]
+    partition.pass_interval_ms = 0
+    upkeep, catalog = StreamUpkeep(StreamSettings(), partition), catalog_of(STREAMS_PER_TURN + 1)
+    assert [len(partition.run_upkeep(upkeep, catalog)) for _ in range(2)] == [STREAMS_PER_TURN, 0]
+    partition.now_ms += int(1000 * TURN_INTERVAL_S)
+    assert partition.run_upkeep(upkeep, catalog) == ["open"]
+
+
+def test_disabled_streams_do_not_delay_the_turn_of_an_enabled_one(partition: Partition) -> None:
+    upkeep, catalog = StreamUpkeep(StreamSettings(), partition), catalog_of(3 * STREAMS_PER_TURN)
+    for stream in catalog.streams[:-1]:
+        stream.state = catalog_pb2.STREAM_DISABLED
+    assert partition.run_upkeep(upkeep, catalog).count("open") == 1
+
+
+def test_a_removed_stream_is_dropped_even_if_the_partition_lacks_another_one(partition: Partition) -> None:
+    partition.put(record(1))
+    upkeep, catalog = StreamUpkeep(StreamSettings(), partition), catalog_of(2)
+    del catalog.streams[0]
+    assert partition.state.history.size_bytes > 0
+    assert partition.run_upkeep_twice(upkeep, catalog) == ["open", "drop"]
+    assert (list(partition.state.history.streams), partition.state.history.size_bytes) == ([STREAM + 1], 0)
 
 
 def test_enabling_a_stream_persists_the_raft_progress_of_other_partitions() -> None:

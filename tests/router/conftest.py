@@ -85,7 +85,7 @@ class StoreBench:
         self.failures: dict[int, Failure] = {}  # operations on these partitions fail
         self.authorizer = Authorizer(self.copy, self.clock, lambda arn: arn.endswith("key/managed"))
         admission = Admission(MemoryBudget(1 << 30), lambda: 0.0, self.call_later)
-        reader = CatalogReader(self)
+        reader = CatalogReader(self, self.copy)
         self.operations = Operations(OPERATIONS, reader, self._services_of, admission, self.authorizer.authorize)
         self.partitions = {number: MemoryRows() for number in range(1, PARTITIONS + 1)}
         self.catalog = catalog_pb2.Catalog(version=1, level=LEVEL)
@@ -231,8 +231,9 @@ class StoreBench:
         for _, callback in due:
             callback()
 
-    def catalog_received(self, catalog: catalog_pb2.Catalog) -> None:
+    def catalog_received(self, catalog: catalog_pb2.Catalog) -> bool:
         self.copy.replace(catalog)
+        return True
 
     # --- driving ------------------------------------------------------------------------------------------------
 

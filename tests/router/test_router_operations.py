@@ -58,7 +58,7 @@ class Bench:
     def new_operations(self) -> Operations:
         """Build the operations over the current `copy`."""
         admission = Admission(MemoryBudget(1 << 30), lambda: 0.0, self.call_later)
-        return Operations(OPERATIONS, CatalogReader(self), self._services_of, admission)
+        return Operations(OPERATIONS, CatalogReader(self, self.copy), self._services_of, admission)
 
     def _services_of(self, operations: Operations) -> Services:
         return Services(
@@ -113,8 +113,9 @@ class Bench:
     def call_later(self, delay_ms: int, callback: object) -> None:
         self.timers.append(callback)
 
-    def catalog_received(self, catalog: catalog_pb2.Catalog) -> None:
+    def catalog_received(self, catalog: catalog_pb2.Catalog) -> bool:
         self.copy.replace(catalog)
+        return True
 
     def call(self, target: str, body: object, region: str = REGION) -> RecordedCall:
         call = RecordedCall(target, body, region)

@@ -11,7 +11,7 @@ from refusals import refused
 
 from dynamo.errors import kms_error
 from dynamo.requests.encryption import requested_key, specification_of
-from node.background.expiry import expiring_tables
+from node.background.expiry import expiring
 from node.background.lifecycle import ids_to_drop
 from router.operations.change_table import info_of
 from router.operations.replicas.encryption import founding_values, is_encrypted, key_to_adopt, unshared_values
@@ -61,8 +61,8 @@ def test_sse_status_is_updating_until_the_table_is_fully_encrypted() -> None:
 
 def test_ttl_expiry_is_paused_while_the_kms_key_is_disabled() -> None:
     settings = orjson.dumps({"TimeToLive": {"Enabled": True, "AttributeName": "t"}})
-    assert expiring_tables(pb.Catalog(tables=[table(settings_json=settings)]))
-    assert not expiring_tables(pb.Catalog(tables=[table(settings_json=settings, key_problem=DISABLED)]))
+    assert expiring(table(settings_json=settings))
+    assert not expiring(table(settings_json=settings, key_problem=DISABLED))
 
 
 def test_denied_access_to_a_key_is_an_access_denied_exception() -> None:

@@ -15,6 +15,7 @@ from services.jobs.context import Context
 from services.jobs.kinds import Kind
 from services.jobs.table import Job
 from services.jobs.worker import Worker
+from topology.catalog.streams import StreamIndex
 from topology.catalog.tables import NO_TABLES
 from topology.settings.cluster import load_settings
 
@@ -48,7 +49,7 @@ def test_crashed_job_saves_its_error_but_not_its_partial_progress() -> None:
 
     async def saved_progress():
         jobs, tables = OneJob(), NO_TABLES
-        catalog = SimpleNamespace(tables=tables, streams={}, recordings={}, listeners=[])
+        catalog = SimpleNamespace(tables=tables, stream_index=StreamIndex(), recordings={}, listeners=[])
         settings = load_settings("", "cluster.yaml")
         cluster = SimpleNamespace(settings=settings, clock=SystemClock(), copy=catalog, client=None, jobs=jobs)
         running = asyncio.create_task(Worker(Context(cluster, Path(), "r1"), {"export": Kind(crash)}).run())

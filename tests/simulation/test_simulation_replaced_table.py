@@ -129,11 +129,11 @@ def test_bulk_put_does_not_write_to_a_table_recreated_under_the_same_name(replac
     writer = BatchWriter(Context(replaced.cluster, Path(), "r2"), lease, no_output, batch, is_retry=False)
 
     async def write() -> None:
-        replaced.cluster.copy.tables = replaced.old_tables
+        current, replaced.cluster.copy.tables = replaced.cluster.copy.tables, replaced.old_tables
         try:
             await writer.write()
         finally:
-            await replaced.cluster.confirm()
+            replaced.cluster.copy.tables = current
 
     with pytest.raises(ImportFailed, match="Requested resource not found"):
         replaced.run(write())

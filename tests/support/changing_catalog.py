@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
+from topology.catalog.records import CatalogRecords
 from topology.catalog.state_machine import CatalogState, bootstrap_catalog
 from topology.placement import balance, nodes
 from topology.settings.cluster import ClusterSettings
@@ -90,3 +91,10 @@ class ChangingCatalog:
             if receivers:
                 self.complete(min(self.moving()))
         raise AssertionError("the replicas never stop moving")
+
+
+def records_of(catalog: pb.Catalog) -> CatalogRecords:
+    records = CatalogRecords()
+    records.load(catalog)
+    records.end_update()
+    return records

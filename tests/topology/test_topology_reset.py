@@ -61,10 +61,10 @@ def reset(number: int, *, keeps_backups: bool = False) -> pb.CatalogCommand:
 @pytest.mark.parametrize("name", LEFTOVERS)
 def test_reset_deletes_all_tables_except_the_internal_jobs_table(name: str) -> None:
     state = state_with(LEFTOVERS[name])
-    assert is_needed(state.catalog)
+    assert is_needed(state.records)
     assert state.apply(reset(1)).version == 2
     assert state.apply(FORGET).outcome == pb.CATALOG_OK
-    assert not is_needed(state.catalog)
+    assert not is_needed(state.records)
     assert (list(state.catalog.tables), state.catalog.next_table_id) == ([JOBS], 9)
 
 
@@ -82,7 +82,7 @@ def test_cluster_reset_can_wait_for_the_final_backup_of_a_deleted_table() -> Non
     assert state.apply(FORGET).outcome != pb.CATALOG_OK
     state.apply(pb.CatalogCommand(end_recording=pb.EndRecording(stream_id=4)))
     assert state.apply(FORGET).outcome == pb.CATALOG_OK
-    assert not is_needed(state.catalog)
+    assert not is_needed(state.records)
 
 
 def test_reset_prevents_the_creation_of_a_pending_global_table_replica() -> None:

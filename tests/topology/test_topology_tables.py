@@ -6,7 +6,7 @@ import pytest
 
 from dynamo.indexes import IndexState
 from dynamo.keys import KeyAttribute, KeySchema
-from topology.catalog.tables import ACTIVE, CREATING, NO_TABLES, tables_of
+from topology.catalog.tables import ACTIVE, CREATING, NO_TABLES, tables_of, with_changes
 from wire import catalog_pb2 as pb
 
 pytestmark = pytest.mark.unit
@@ -58,14 +58,14 @@ def test_table_names_are_listed_per_region_in_byte_order() -> None:
 
 def test_metadata_update_reuses_the_objects_of_unchanged_tables() -> None:
     before = tables_of(catalog(table(1, "same"), table(2, "state", state=pb.TABLE_CREATING), table(3, "gone")))
-    after = tables_of(
-        catalog(table(1, "same"), table(2, "state"), table(4, "gone"), table(5, "new"), version=4), previous=before
+    after = with_changes(
+        before, catalog(version=4), {4: table(4, "gone"), 2: table(2, "state"), 3: None, 5: table(5, "new")}
     )
     assert after.by_id[1] is before.by_id[1]
     assert (before.by_id[2].state, after.by_id[2].state) == (CREATING, ACTIVE)
     assert after.by_name["eu", "gone"].table_id == 4
     assert set(after.by_id) == {1, 2, 4, 5}
-    changed = tables_of(catalog(table(1, "same", settings_json=b"{}", revision=1)), previous=after)
+    changed = with_changes(after, catalog(), {1: table(1, "same", settings_json=b"{}", revision=1)})
     assert changed.by_id[1].settings == {}
 
 

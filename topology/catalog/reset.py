@@ -10,7 +10,9 @@ from __future__ import annotations
 from typing import Final
 
 from topology.base import tunables
-from topology.catalog import encryption, global_tables, stream_changes, table_changes
+from topology.catalog import encryption, global_tables, table_changes
+from topology.catalog.records import CatalogRecords
+from topology.catalog.stream_changes import RECORDING, new_stream
 from topology.catalog.tables import SYSTEM_REGION
 from wire import catalog_pb2 as pb
 
@@ -18,13 +20,14 @@ from wire import catalog_pb2 as pb
 RETIRED_IDS_MAX: Final = 1024
 
 
-def is_needed(catalog: pb.Catalog) -> bool:
+def is_needed(records: CatalogRecords) -> bool:
     """Whether the catalog has anything that a reset removes."""
+    catalog = records.head
     return (
-        any(table.region != SYSTEM_REGION for table in catalog.tables)
+        any(table.region != SYSTEM_REGION for table in records.tables.by_id.values())
         # A table that was created and deleted again may have left idempotency tokens.
         or catalog.next_table_id > catalog.last_reset_id + 1
-        or bool(catalog.streams or catalog.region_links or catalog.index_delay_ms or catalog.throttling)
+        or bool(records.streams.by_id or catalog.region_links or catalog.index_delay_ms or catalog.throttling)
         or any(catalog.HasField(name) for name in tunables.FIELDS.values())
     )
 
@@ -43,6 +46,10 @@ def after_reset(catalog: pb.Catalog, command: pb.Reset) -> pb.Catalog:
     if command.keeps_backups:
         result.streams.extend(stream for stream in catalog.streams if stream.view.for_archive)
     recordings = {stream.consumer for stream in result.streams}
+    own_streams: dict[int, list[pb.Stream]] = {}
+    for stream in catalog.streams:
+        if stream.state in RECORDING and not stream.consumer:
+            own_streams.setdefault(stream.table_id, []).append(stream)
     del result.tables[:]
     for table in catalog.tables:
         is_kept = command.kept.get(table.table_id) == table.revision
@@ -51,7 +58,7 @@ def after_reset(catalog: pb.Catalog, command: pb.Reset) -> pb.Catalog:
         elif (is_kept or command.has_one_router) and _can_retire(table) and len(result.retired_ids) < RETIRED_IDS_MAX:
             result.retired_ids.extend([table.table_id, *(index.index_id for index in table.indexes)])
             if is_kept:
-                _add_emptied(result, table, _own_streams(catalog, table), command)
+                _add_emptied(result, table, own_streams.get(table.table_id, []), command)
         else:
             _end_members(result, table.global_table)
             deleting = table_changes.in_state(table, pb.TABLE_DELETING)
@@ -79,11 +86,6 @@ def _can_retire(table: pb.Table) -> bool:
     return is_settled and not is_shared and not encryption.is_encrypting(table)
 
 
-def _own_streams(catalog: pb.Catalog, table: pb.Table) -> list[pb.Stream]:
-    recording = stream_changes.recording_ids(catalog, table.table_id)
-    return [stream for stream in catalog.streams if stream.stream_id in recording and not stream.consumer]
-
-
 def _add_emptied(catalog: pb.Catalog, old: pb.Table, streams: list[pb.Stream], command: pb.Reset) -> None:
     """Add a table like `old` with new ids. Its stream keeps its ARN."""
     creation = pb.CreateTable(
@@ -99,7 +101,7 @@ def _add_emptied(catalog: pb.Catalog, old: pb.Table, streams: list[pb.Stream], c
     )
     table = table_changes.new_table(creation, catalog.next_table_id)
     catalog.next_table_id += 1 + len(table.indexes)
-    stream_changes.enable(catalog, table, streams)
+    catalog.streams.extend([new_stream(catalog, table, stream) for stream in streams])
     if old.encryption:
         encryption.start_new(catalog.encryption, table)
     elif command.has_one_router and not table.indexes and not streams:

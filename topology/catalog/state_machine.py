@@ -7,15 +7,18 @@ ids are never reused.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable
 
 from google.protobuf.message import DecodeError
 
 from topology.base import tunables
 from topology.base.ring import HASH_BYTES, initial_boundaries
-from topology.catalog import encryption, global_tables, reset, stream_changes, table_changes, throttling
+from topology.catalog import encryption, global_tables, reset, table_changes, throttling
 from topology.catalog.founding_checks import is_complete
+from topology.catalog.records import CatalogRecords
 from topology.catalog.region_links import with_link
+from topology.catalog.stream_changes import Streams
 from topology.catalog.tables import JOBS_TABLE, SYSTEM_REGION
 from topology.placement import moves, nodes, splits
 from topology.placement.assignment import CATALOG_PARTITION, PlacementNode, place, preferred_leaders
@@ -31,12 +34,16 @@ class CatalogState:
     """The catalog, with its tables indexed by id and name. Not thread-safe."""
 
     def __init__(self) -> None:
-        # The catalog without its tables. They are kept in the maps below, and `catalog` merges them in.
-        self._base = pb.Catalog()
-        self._by_id: dict[int, pb.Table] = {}
+        # Unlike in a copy of the catalog, commands modify the head in place.
+        self.records = CatalogRecords()
+        self._streams = Streams(self.records)
+        self._by_id = self.records.tables.by_id
         self._by_name: dict[tuple[str, str], pb.Table] = {}
-        self._count_by_region: dict[str, int] = {}
-        self._assembled: pb.Catalog | None = None
+        self._count_by_region: Counter[str] = Counter()
+
+    @property
+    def _base(self) -> pb.Catalog:
+        return self.records.head
 
     @property
     def version(self) -> int:
@@ -45,14 +52,8 @@ class CatalogState:
 
     @property
     def catalog(self) -> pb.Catalog:
-        """The full catalog, with tables in id order. It is cached until the next change, so do not modify it."""
-        if self._assembled is None:
-            assembled = pb.Catalog()
-            assembled.CopyFrom(self._base)
-            # Insertion order is already id order, but sorting avoids relying on that.
-            assembled.tables.extend(table for _, table in sorted(self._by_id.items()))
-            self._assembled = assembled
-        return self._assembled
+        """The whole catalog. It is cached until the next change, so do not modify it."""
+        return self.records.whole()
 
     def table_by_name(self, region: str, name: str) -> pb.Table | None:
         """Return the table, whatever its state, or None. Do not modify the result."""
@@ -157,32 +158,20 @@ class CatalogState:
             self._base.version = max(self.version, newest.version) + LOST_CHANGES_MAX
         self._base.next_table_id = max(self._base.next_table_id, newest.next_table_id) + LOST_CHANGES_MAX
         splits.skip_forgotten_ids(self._base, newest)
-        self._assembled = None
         return self._result(pb.CATALOG_OK)
 
     def _load(self, catalog: pb.Catalog) -> None:
-        self._base = pb.Catalog()
-        self._base.CopyFrom(catalog)
-        del self._base.tables[:]
-        self._by_id = {}
-        self._by_name = {}
-        self._count_by_region = {}
-        for table in catalog.tables:
-            self._add(table)
-        self._assembled = None
+        self.records.load(catalog)
+        self._streams = Streams(self.records)
+        self._by_name = {(table.region, table.name): table for table in self._by_id.values()}
+        self._count_by_region = Counter(table.region for table in self._by_id.values())
 
-    def _add(self, source: pb.Table) -> pb.Table:
-        # Copy the table, because an element of a repeated field is not safe to keep once its container changes.
-        table = pb.Table()
-        table.CopyFrom(source)
-        self._by_id[table.table_id] = table
+    def _put(self, table: pb.Table) -> None:
+        self.records.tables.set(table.table_id, table)
         self._by_name[table.region, table.name] = table
-        self._count_by_region[table.region] = self._count_by_region.get(table.region, 0) + 1
-        return table
 
     def _changed(self) -> None:
         self._base.version += 1
-        self._assembled = None
 
     def _result(self, outcome: pb.CatalogOutcome, table: pb.Table | None = None, reason: str = "") -> pb.CatalogResult:
         return pb.CatalogResult(outcome=outcome, table=table, version=self.version, reason=reason)
@@ -216,14 +205,15 @@ class CatalogState:
         existing = self._by_name.get((command.region, command.name))
         if existing is not None:
             return self._result(pb.CATALOG_TABLE_EXISTS, existing)
-        if self._count_by_region.get(command.region, 0) >= command.tables_max:
+        if self._count_by_region[command.region] >= command.tables_max:
             return self._result(pb.CATALOG_LIMIT_EXCEEDED)
         table = table_changes.new_table(command, self._base.next_table_id)
         if command.is_encrypted or encryption.must_encrypt(self._base.encryption, table):
             encryption.start_new(self._base.encryption, table)
         self._base.next_table_id += 1 + len(table.indexes)
-        stream_changes.enable(self._base, table, command.streams)
-        self._add(table)
+        self._streams.enable(table, command.streams)
+        self._put(table)
+        self._count_by_region[table.region] += 1
         self._changed()
         return self._result(pb.CATALOG_OK, table)
 
@@ -258,8 +248,8 @@ class CatalogState:
             # Removing a table that is still in use would orphan its items.
             return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED, table)
         # Disable the streams only now. Partitions record until they drop the table, so no acknowledged write is missed.
-        stream_changes.disable_for_deleted_table(self._base, table)
-        del self._by_id[table.table_id]
+        self._streams.disable_for_deleted_table(table)
+        self.records.tables.set(table.table_id, None)
         del self._by_name[table.region, table.name]
         self._count_by_region[table.region] -= 1
         throttling.remove_stale_switches(self._base, self._by_id)
@@ -277,7 +267,7 @@ class CatalogState:
         if table.revision != command.if_revision or self._has_departed(command.global_table):
             return self._result(pb.CATALOG_CONFLICT, table)
         changed = table_changes.changed(table, command, self._base.next_table_id)
-        recording = stream_changes.recording_ids(self._base, table.table_id)
+        recording = self._streams.recording_ids(table.table_id)
         lacks_root_key = (command.is_encrypted or command.key.arn) and not self._base.encryption.root_key_id
         if changed is None or lacks_root_key or not recording.issuperset(command.disable_streams):
             return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED, table)
@@ -285,17 +275,17 @@ class CatalogState:
             self._start_encryption(changed)
         encryption.give_hash_keys(self._base.encryption, changed, self._base.next_table_id)
         self._base.next_table_id += len(command.add_indexes)
-        stream_changes.disable(self._base, command.disable_streams)
-        stream_changes.enable(self._base, table, command.enable_streams)
+        self._streams.disable(command.disable_streams)
+        self._streams.enable(table, command.enable_streams)
         return self._replace(table, changed)
 
     def _confirm_encryption(self, command: pb.ConfirmEncryption) -> pb.CatalogResult:
         if encryption.confirm(self._base.encryption, command):
             for table in list(self._by_id.values()):
                 if encryption.must_encrypt(self._base.encryption, table):
-                    changed = self._by_id[table.table_id] = table_changes.next_revision(table)
+                    changed = table_changes.next_revision(table)
                     self._start_encryption(changed)
-                    self._by_name[table.region, table.name] = changed
+                    self._put(changed)
             self._changed()
         return self._result(pb.CATALOG_OK)
 
@@ -324,14 +314,14 @@ class CatalogState:
         return self._replace(table, changed)
 
     def _advance_stream(self, command: pb.AdvanceStream) -> pb.CatalogResult:
-        table_id = stream_changes.advance(self._base, command)
+        table_id = self._streams.advance(command)
         table = self._by_id.get(table_id)
-        if table is not None and table.has_unsettled_stream and stream_changes.are_settled(self._base, table_id):
+        if table is not None and table.has_unsettled_stream and self._streams.are_settled(table_id):
             return self._replace(table, table_changes.with_settled_streams(table))
         return self._done(has_changed=bool(table_id))
 
     def _end_recording(self, command: pb.EndRecording) -> pb.CatalogResult:
-        stream = stream_changes.remove_recording(self._base, command.stream_id)
+        stream = self._streams.remove_recording(command.stream_id)
         if stream is None:
             return self._result(pb.CATALOG_OK)
         # The table still exists, because `_forget` refuses to remove a table that has recordings.
@@ -354,7 +344,7 @@ class CatalogState:
         if own is None or not own.id or not (departs or command.table_id):
             return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED)
         name = global_tables.outbox_name(group)
-        outbox = next((stream for stream in self._base.streams if stream.consumer == name), None)
+        outbox = self._streams.read_by(name)
         if outbox is None:
             if command.table_id:
                 return self._result(pb.CATALOG_TABLE_NOT_FOUND)
@@ -367,11 +357,12 @@ class CatalogState:
             return self._result(pb.CATALOG_CONFLICT, table)
         if departs:
             global_tables.add_departure(self._base, group)
-            stream_changes.remove_recording(self._base, outbox.stream_id)
+            self._streams.remove_recording(outbox.stream_id)
         return self._replace(table, table_changes.with_membership(table, command, departs=departs))
 
     def _roll_over(self, command: pb.RollOverStream) -> pb.CatalogResult:
-        if not stream_changes.roll_over(self._base, command):
+        table = self._by_name.get((command.region, command.table_name))
+        if table is None or not self._streams.roll_over(table.table_id):
             return self._result(pb.CATALOG_TABLE_NOT_FOUND)
         return self._done(has_changed=True)
 
@@ -459,8 +450,7 @@ class CatalogState:
     def _replace(self, table: pb.Table, changed: pb.Table) -> pb.CatalogResult:
         """Replace `table` with `changed`. If both are the same object, the catalog and its version stay unchanged."""
         if changed is not table:
-            self._by_id[table.table_id] = changed
-            self._by_name[table.region, table.name] = changed
+            self._put(changed)
             throttling.remove_stale_switches(self._base, self._by_id)
             self._changed()
         return self._result(pb.CATALOG_OK, changed)

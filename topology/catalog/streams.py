@@ -1,7 +1,4 @@
-"""An immutable view of the catalog's streams for readers, computed once per catalog version.
-
-A new view shares the unchanged streams with the previous one.
-"""
+"""The catalog's streams as their readers see them."""
 
 from __future__ import annotations
 
@@ -44,12 +41,50 @@ def arn_of(stream: pb.Stream) -> str:
     return stream_arn(stream.region, stream.table_name, stream_label(stream.created_at_ms))
 
 
-def streams_of(catalog: pb.Catalog, previous: Mapping[str, StreamInfo]) -> dict[str, StreamInfo]:
-    """Return the streams that clients may read, by ARN and oldest first. Archive streams are left out."""
-    known = {(stream.stream_id, stream.state): stream for stream in previous.values()}
-    readable = [one for one in catalog.streams if not one.job_json and not one.is_unreadable]
-    streams = [known.get((one.stream_id, one.state)) or _info(one) for one in readable]
-    return {stream.arn: stream for stream in streams}
+class StreamIndex:
+    """Finds a catalog's streams by the names that readers use. Callers must not modify its dicts."""
+
+    def __init__(self) -> None:
+        # The streams that clients may read, by ARN and oldest first, and those among them that have a `consumer`.
+        self.readable: dict[str, StreamInfo] = {}
+        self.hidden: dict[str, StreamInfo] = {}
+        # The archive streams, by `consumer`.
+        self.recordings: dict[str, pb.Stream] = {}
+        # By table name: how many streams are readable, and the latest creation time among them.
+        self._labels: dict[str, tuple[int, int]] = {}
+
+    def last_created_at_ms(self, table_name: str) -> int:
+        """Return the creation time of the newest readable stream of any table with this name, or 0."""
+        return self._labels.get(table_name, (0, 0))[1]
+
+    def update(self, replaced: Mapping[int, pb.Stream | None], current: Mapping[int, pb.Stream]) -> None:
+        """Follow a change of the catalog. Removals come first, because a reset gives an ARN to a new stream."""
+        for stream_id, old in replaced.items():
+            if old is not None and (stream_id not in current or current[stream_id].is_unreadable):
+                self._remove(old)
+        for stream_id in sorted(replaced.keys() & current.keys()):
+            self._add(current[stream_id])
+
+    def _add(self, stream: pb.Stream) -> None:
+        if stream.job_json:
+            self.recordings[stream.consumer] = stream
+        elif not stream.is_unreadable:
+            info = _info(stream)
+            count, last_ms = self._labels.get(info.table_name, (0, 0))
+            self._labels[info.table_name] = count + (info.arn not in self.readable), max(last_ms, info.created_at_ms)
+            self.readable[info.arn] = info
+            if info.consumer:
+                self.hidden[info.arn] = info
+
+    def _remove(self, stream: pb.Stream) -> None:
+        if stream.job_json:
+            self.recordings.pop(stream.consumer, None)
+        elif (info := self.readable.get(arn_of(stream))) is not None and info.stream_id == stream.stream_id:
+            del self.readable[info.arn]
+            self.hidden.pop(info.arn, None)
+            count, last_ms = self._labels.pop(info.table_name)
+            if count > 1:
+                self._labels[info.table_name] = count - 1, last_ms
 
 
 def _info(stream: pb.Stream) -> StreamInfo:

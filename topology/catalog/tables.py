@@ -6,6 +6,7 @@ previous one, so that a CreateTable is cheap even with thousands of tables.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from copy import deepcopy
 from dataclasses import dataclass, field
 from typing import Any, Final, Literal
@@ -108,6 +109,12 @@ class TableInfo:
         return pb.NOT_ARCHIVED if self.key_problem is None else self.key_problem.archival
 
     @property
+    def has_watched_key(self) -> bool:
+        """Whether the KMS key needs regular checks: it is external or unusable, and the data is not being dropped."""
+        needs_checks = self.key is not None and (self.key.is_external or self.key_problem is not None)
+        return needs_checks and self.archival < pb.ARCHIVAL_DROPPING
+
+    @property
     def has_unknown_key(self) -> bool:
         """Whether an external KMS refuses the table's key and may not have it (a different KMS, or lost keys)."""
         is_external = self.key is not None and self.key.is_external
@@ -127,23 +134,17 @@ class TablesByName:
     departures: tuple[pb.GlobalTable, ...] = ()
     # Do not modify or print it.
     encryption: pb.ClusterEncryption = field(default_factory=pb.ClusterEncryption, repr=False)
+    # The few tables with auto scaling, replicas, a load, a plaintext archive or a watched key, in id order.
+    with_background_work: dict[int, TableInfo] = field(default_factory=dict)
+    # The tables that differ from the previous view, including the removed ones.
+    changed_ids: tuple[int, ...] = ()
 
     def find(self, region: str, name: str) -> TableInfo | None:
         """Return the table with this name, whatever its state, or None."""
         return self.by_name.get((region, name))
 
     def with_watched_keys(self) -> list[TableInfo]:
-        """The tables whose KMS key needs regular checks because it is external or unusable.
-
-        A table is left out once its archival has begun to drop its data.
-        """
-        return [
-            table
-            for table in self.by_id.values()
-            if table.key is not None
-            and (table.key.is_external or table.key_problem is not None)
-            and table.archival < pb.ARCHIVAL_DROPPING
-        ]
+        return [table for table in self.with_background_work.values() if table.has_watched_key]
 
     def names(self, region: str) -> list[str]:
         """Return the names of all tables in a region, in ListTables order (by UTF-8 bytes)."""
@@ -155,24 +156,41 @@ NO_TABLES: Final = TablesByName(version=0, by_name={}, by_id={}, active={})
 _TYPE_LETTERS: Final[dict[int, Literal["S", "N", "B"]]] = {pb.KEY_S: "S", pb.KEY_N: "N", pb.KEY_B: "B"}
 
 
-def tables_of(catalog: pb.Catalog, previous: TablesByName = NO_TABLES) -> TablesByName:
-    """Build the view of a catalog's tables, reusing the unchanged ones from `previous`.
+def tables_of(catalog: pb.Catalog) -> TablesByName:
+    """Build the view of a whole catalog's tables. Raises ValueError as `with_changes` does."""
+    return with_changes(NO_TABLES, catalog, {table.table_id: table for table in catalog.tables})
+
+
+def with_changes(before: TablesByName, catalog: pb.Catalog, changed: Mapping[int, pb.Table | None]) -> TablesByName:
+    """Build the view of a later catalog from its changed tables, by id. None stands for a removed table.
 
     Raises ValueError for a table without a valid key, which CatalogState never creates.
     """
-    by_name: dict[tuple[str, str], TableInfo] = {}
-    by_id: dict[int, TableInfo] = {}
-    for table in catalog.tables:
-        known = previous.by_id.get(table.table_id)
-        # Ids are never reused, and every change to a table increments its revision.
-        if known is None or known.revision != table.revision or known.state != table.state:
-            known = _info(table)
-        by_name[known.region, known.name] = known
-        by_id[known.table_id] = known
-    active = {name: table for name, table in by_name.items() if table.is_active and table.key_problem is None}
-    return TablesByName(
-        catalog.version, by_name, by_id, active, tuple(catalog.departures), deepcopy(catalog.encryption)
-    )
+    by_name, by_id, active = before.by_name.copy(), before.by_id.copy(), before.active.copy()
+    with_work = before.with_background_work.copy()
+    # Removals come first, because a new table may have the name of a removed one.
+    for table_id, table in sorted(changed.items(), key=lambda pair: (pair[1] is not None, pair[0])):
+        if (old := by_id.get(table_id)) is not None:
+            by_name.pop((old.region, old.name), None)
+            active.pop((old.region, old.name), None)
+            with_work.pop(table_id, None)
+        if table is None:
+            by_id.pop(table_id, None)
+            continue
+        info = by_id[table_id] = by_name[table.region, table.name] = _info(table)
+        if info.is_active and info.key_problem is None:
+            active[info.region, info.name] = info
+        if _has_background_work(info):
+            with_work[table_id] = info
+    departures, encryption = tuple(catalog.departures), deepcopy(catalog.encryption)
+    with_work = dict(sorted(with_work.items()))
+    return TablesByName(catalog.version, by_name, by_id, active, departures, encryption, with_work, tuple(changed))
+
+
+def _has_background_work(table: TableInfo) -> bool:
+    is_scaled = any(b"Scaling" in one for one in (table.settings_json, *[one.settings_json for one in table.indexes]))
+    has_job = bool(table.load_job_json) or table.global_table is not None or table.has_plaintext_archive
+    return is_scaled or has_job or table.has_watched_key
 
 
 def _info(table: pb.Table) -> TableInfo:
