@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from copy import copy
+from copy import deepcopy
 from typing import Any, Final
 
 import grpc
@@ -107,7 +107,7 @@ class ReportSender:
         self, node_id: str, address: str, report: data_pb2.NodeReport
     ) -> data_pb2.NodeReportReply | None:
         call: Call
-        report = copy(report)
+        report = deepcopy(report)
         report.wants_whole_catalog = self._host.manager.catalog.wants_whole
         if node_id in self._detours.via:
             call = self._relayed.setdefault(node_id, _report_stream(DetourChannel(self._detours, node_id)))

@@ -8,6 +8,7 @@ the outboxes of global tables are exceptions, and record every write (docs/decis
 
 from __future__ import annotations
 
+import heapq
 from collections.abc import Iterator
 from itertools import chain
 from typing import Final
@@ -47,6 +48,10 @@ class History:
         # The total size of the streams, and those of them that are outboxes of global tables, open or not.
         self.size_bytes = 0
         self.all_outboxes: dict[int, RegionOutbox] = {}
+        # The last result of `largest`, and the streams that have grown since. None: all streams must be compared.
+        self._largest: dict[int, StreamRecords] | None = None
+        # Not replicated. When this replica last served a read of a stream, in monotonic seconds.
+        self.read_at_s: dict[int, float] = {}
         # The streams that are open and not paused, by table id.
         self.recording: dict[int, list[StreamRecords]] = {}
         # `recording`, divided into the streams that can defer a whole entry and those that cannot.
@@ -71,7 +76,9 @@ class History:
         self._changed: dict[int, StreamRecords] = {}
         start, end = prefix + keyspace.stream_row_key(0, 0), prefix + keyspace.stream_row_key(1, 0)
         for key, value in store.scan(Family.HISTORY, start, end):
-            self._update_lookups(self._add(keyspace.last_number(key), data_pb2.StreamShards.FromString(value)))
+            stream = self._add(keyspace.last_number(key), data_pb2.StreamShards.FromString(value))
+            self._update_lookups(stream)
+            stream.pack()
 
     @property
     def outbox_bytes(self) -> int:
@@ -138,13 +145,26 @@ class History:
         if self._changed:
             for stream in self._changed.values():
                 stream.end_entry(hybrid_time, log_index, self._payload, skipped)
-                self.count(stream, stream.size_bytes)
+                self.count(stream)
             self._changed.clear()
 
-    def count(self, stream: StreamRecords, size_bytes: int) -> None:
+    def count(self, stream: StreamRecords) -> None:
         """Update the total size after a stream's size has changed."""
+        size_bytes = stream.size_bytes
+        if self._largest is not None:
+            if size_bytes >= stream.counted_bytes:
+                self._largest[stream.stream_id] = stream
+            elif stream.stream_id in self._largest:
+                self._largest = None
         self.size_bytes += size_bytes - stream.counted_bytes
         stream.counted_bytes = size_bytes
+
+    def largest(self, count: int) -> list[StreamRecords]:
+        """Return the largest streams. `count` must be the same in all calls."""
+        candidates = self.streams if self._largest is None else self._largest
+        found = heapq.nlargest(count, candidates.values(), key=lambda stream: stream.counted_bytes)
+        self._largest = {stream.stream_id: stream for stream in found}
+        return found
 
     def release_entries(self, last_index: int) -> None:
         """Add the deferred rows of the entries up to `last_index` to the write batch."""
@@ -166,6 +186,8 @@ class History:
     def apply(self, command: log_pb2.StreamCommand, hybrid_time: int) -> None:
         """Apply a stream command, which is idempotent. The effects of all earlier entries must be in the store."""
         which, stream = command.WhichOneof("command"), self.streams.get(command.stream_id)
+        if stream is not None:
+            stream.unpack()
         if stream is None:
             if which not in ("open", "close"):
                 return
@@ -198,11 +220,15 @@ class History:
         if which == "drop":
             self._changed.pop(stream.stream_id, None)
             self.all_outboxes.pop(stream.stream_id, None)
-            self.count(stream, 0)
+            self.read_at_s.pop(stream.stream_id, None)
+            self.size_bytes -= stream.counted_bytes
+            if self._largest is not None and self._largest.pop(stream.stream_id, None) and stream.counted_bytes:
+                self._largest = None
             self.streams.pop(stream.stream_id).drop()
         else:
             self._changed[stream.stream_id] = stream
             stream.save()
+            stream.pack()
 
     def split(self, partition: int, hybrid_time: int, log_index: int) -> dict[int, data_pb2.StreamShards]:
         """Split all streams with the partition. Returns the child's initial records, by stream id."""
@@ -228,7 +254,7 @@ class History:
             kind = DeferringRecords if stored.view.defers_rows else StreamRecords
             stream = kind(self._store, self._prefix, stream_id, stored)
         self.streams[stream_id] = stream
-        self.count(stream, stream.size_bytes)
+        self.count(stream)
         return stream
 
     def _update_lookups(self, stream: StreamRecords) -> None:

@@ -97,7 +97,7 @@ class PartitionState:
         self.history.batch_written(self._hybrid_time)
         restore_deferred_rows(self.history.deferring, store, group_id, self._index, is_deferrable)
         for stream in self.history.streams.values():
-            self.history.count(stream, stream.size_bytes)
+            self.history.count(stream)
         hybrid_clock.observe(self._hybrid_time)
         self._delete_leftovers(generation)
         self._use_generation(generation, generation.load_stored())

@@ -30,7 +30,7 @@ class StreamRecords:
         self._store = store
         self._prefix = prefix
         self.stream_id = stream_id
-        self.stored = stored
+        self._stored: data_pb2.StreamShards | bytes = stored
         self.for_archive = stored.view.for_archive
         self.needs_old_item = stored.view.old_image or not self.for_archive
         self._has_new = stored.view.new_image
@@ -39,8 +39,6 @@ class StreamRecords:
         self.snapshot: FrozenScan | None = None
         # Not replicated. The position and offset of the last record of each closed shard, by the shard's start.
         self._last_records: dict[int, tuple[int, int]] = {}
-        # Not replicated. When this replica last served a read, in monotonic seconds, or None.
-        self.read_at_s: float | None = None
         # The size with which the history's total includes this stream.
         self.counted_bytes = 0
         self._row: list[bytes] = []
@@ -57,6 +55,20 @@ class StreamRecords:
             self.oldest = self._stored_position_after(stored.trimmed_position)
         bounds = [max(shard.start, shard.end) for shard in stored.shards]
         self.last_position = max([self.newest, stored.trimmed_position, stored.clock, *bounds])
+
+    @property
+    def stored(self) -> data_pb2.StreamShards:
+        """The shard record. While the stream is packed, this is a copy."""
+        stored = self._stored
+        return data_pb2.StreamShards.FromString(stored) if isinstance(stored, bytes) else stored
+
+    def pack(self) -> None:
+        """Serialize the shard record of a closed stream, which takes a quarter of the memory. There can be many."""
+        if not (self.is_open or self.for_archive or self.stored.view.member_id):
+            self._stored = self.stored.SerializeToString()
+
+    def unpack(self) -> None:
+        self._stored = self.stored
 
     def _key(self, position: int) -> bytes:
         return self._prefix + keyspace.stream_row_key(self.stream_id, position)

@@ -14,14 +14,14 @@ STREAMS_SHOWN_MAX = 50
 
 
 def largest_streams(history: History, known: dict[int, catalog_pb2.Stream]) -> dict[str, int]:
-    largest = heapq.nlargest(STREAMS_SHOWN_MAX, history.streams.values(), key=lambda stream: stream.size_bytes)
+    largest = history.largest(STREAMS_SHOWN_MAX)
     return {arn_of(known[stream.stream_id]): stream.size_bytes for stream in largest if stream.stream_id in known}
 
 
 def recent_reads(history: History, known: dict[int, catalog_pb2.Stream], now_s: float) -> dict[str, int]:
     ago_s = {
-        stream_id: max(0.0, now_s - stream.read_at_s)
-        for stream_id, stream in history.streams.items()
-        if stream.read_at_s is not None and now_s - stream.read_at_s < READS_REMEMBERED_S and stream_id in known
+        stream_id: max(0.0, now_s - at_s)
+        for stream_id, at_s in history.read_at_s.items()
+        if now_s - at_s < READS_REMEMBERED_S and stream_id in known
     }
     return {arn_of(known[one]): round(1000 * ago_s[one]) for one in heapq.nsmallest(READ_STREAMS_MAX, ago_s)}

@@ -186,7 +186,7 @@ class RangeSlices:
         if operation.kind == data_pb2.STREAM_READ:
             stream = read.rows.history.streams.get(operation.table_id)
             if stream is not None:
-                stream.read_at_s = started_s
+                read.rows.history.read_at_s[operation.table_id] = started_s
             page = read_page(stream, data_pb2.StreamRead.FromString(operation.item))
             self._units_left -= _UNITS_PER_STREAM_ROW * (1 + len(page.rows))
             read.session.respond(operation.id, data_pb2.OK, page.SerializeToString())

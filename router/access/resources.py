@@ -61,7 +61,9 @@ def facts_of(copy: CatalogCopy, arn: str) -> ResourceFacts:
 
 def resource_policy_warnings(copy: CatalogCopy) -> list[str]:
     """Return the warnings about the policies of all tables and streams."""
-    arns = [*(table_arn(table.region, table.name) for table in copy.tables.by_id.values()), *copy.streams]
+    tables = copy.tables.by_id
+    arns = [table_arn(table.region, table.name) for table in tables.values()]
+    arns += [arn for arn, stream in copy.streams.copy().items() if stream.table_id in tables]
     policies = ((arn, facts_of(copy, arn).policy) for arn in arns)
     return [text for arn, policy in policies if policy and (text := policy.warning(f"the resource policy of {arn}"))]
 

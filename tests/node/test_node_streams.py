@@ -314,6 +314,26 @@ def test_a_removed_stream_is_dropped_even_if_the_partition_lacks_another_one(par
     assert (list(partition.state.history.streams), partition.state.history.size_bytes) == ([STREAM + 1], 0)
 
 
+def test_the_largest_streams_follow_writes_trims_and_drops() -> None:
+    partition, other = Partition(), STREAM + 1
+    partition.command(open=OPEN)
+    partition.command(stream_id=other, open={"table_id": TABLE + 7, "view": {"new_image": True}})
+
+    def largest():
+        partition.end_turn()
+        return [stream.stream_id for stream in partition.state.history.largest(1)]
+
+    partition.put(record(1))
+    assert largest() == [STREAM]
+    partition.put(record(1), record(2), record(3), table_id=TABLE + 7)
+    assert largest() == [other]
+    partition.command(stream_id=other, close=True)
+    partition.command(stream_id=other, trim=1 << 62)
+    assert largest() == [STREAM]
+    partition.command(drop=True)
+    assert (largest(), partition.state.history.size_bytes) == ([other], 0)
+
+
 def test_enabling_a_stream_persists_the_raft_progress_of_other_partitions() -> None:
     cluster = QuietCluster()
     replicas = cluster.settle(1).host.replicas

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
-from copy import copy
+from copy import deepcopy
 from hashlib import blake2b
 from typing import Final, NamedTuple
 
@@ -76,7 +76,7 @@ class Records[R: (pb.Table, pb.Stream)]:
         for record_id, record in records.items():
             if record != self.by_id.get(record_id):
                 # A reference to the original would keep the whole message in memory.
-                self.set(record_id, copy(record))
+                self.set(record_id, deepcopy(record))
 
     def pop_replaced(self) -> dict[int, R | None]:
         replaced, self._replaced = self._replaced, {}
@@ -115,7 +115,7 @@ class CatalogRecords:
 
     def with_records(self, head: pb.Catalog, ids: Iterable[int]) -> pb.Catalog:
         """Return a copy of `head` with those of the tables and streams that exist."""
-        catalog, ordered = copy(head), sorted(set(ids))
+        catalog, ordered = deepcopy(head), sorted(set(ids))
         catalog.tables.extend([self.tables.by_id[one] for one in ordered if one in self.tables.by_id])
         catalog.streams.extend([self.streams.by_id[one] for one in ordered if one in self.streams.by_id])
         return catalog
@@ -171,8 +171,8 @@ class CatalogRecords:
 
 
 def _head_of(catalog: pb.Catalog) -> pb.Catalog:
-    head = copy(catalog)
+    head = deepcopy(catalog)
     for name in ("tables", "streams", "changes"):
         head.ClearField(name)
     # Clearing a field does not release its memory.
-    return copy(head)
+    return deepcopy(head)

@@ -7,7 +7,7 @@ cannot bring a stream back.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from copy import copy
+from copy import deepcopy
 from typing import Final
 
 from topology.catalog.records import CatalogRecords
@@ -63,7 +63,7 @@ class Streams:
             self._live[stream.table_id] = live
 
     def _change(self, stream: pb.Stream, fields: pb.Stream) -> None:
-        changed = copy(stream)
+        changed = deepcopy(stream)
         changed.MergeFrom(fields)
         self._put(changed)
 
