@@ -132,7 +132,9 @@ def _services_maker(
     draw_shared: DrawShared,
     transactions: Mapping[str, TransactionCounts],
     run_task: Callable[[str, Call, dict[str, Any]], None],
+    is_worker: bool,
 ) -> Callable[[Operations], Services]:
+    is_alone = len(settings.routers) == 1 and not (settings.dax.nodes or is_worker)
     context = AccountContext(draw_shared, clock, dispatcher.call_later, len(settings.routing_zones))
     gate = Gate(port, copy, meter, Throttle(copy, settings.capacity, context))
     together = MeteredTransactions(gate, copy, *_coordinators(dispatcher, copy, rng, transactions))
@@ -158,6 +160,7 @@ def _services_maker(
             run_task=run_task,
             encrypts_all=settings.security.encryption == "all",
             accepts_empty_parameters=settings.dynamodb_local.accept_empty_parameters,
+            is_lone_test_router=is_alone and settings.durability == "os",
         )
 
     return services_of
@@ -215,6 +218,7 @@ def build_core(
         draw_shared=lambda *arguments: cluster.part(BucketStore).draw(*arguments),
         transactions=transactions,
         run_task=lambda name, call, request: task_runner.run(name, call, request),
+        is_worker=is_worker,
     )
     admission = Admission(memory, clock.monotonic, dispatcher.call_later)
     operations = Operations(features.OPERATIONS, reader, services_of, admission, authorizer.authorize)

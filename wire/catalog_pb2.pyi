@@ -622,7 +622,7 @@ class SetThrottling(_message.Message):
     def __init__(self, entry: _Optional[_Union[Throttling, _Mapping]] = ..., setting: _Optional[bool] = ..., keeps_tables: _Optional[bool] = ...) -> None: ...
 
 class CreateTable(_message.Message):
-    __slots__ = ("name", "region", "partition_key", "sort_key", "created_at_ms", "uuid", "settings_json", "tables_max", "indexes", "streams", "load_job_json", "global_table", "key", "is_encrypted")
+    __slots__ = ("name", "region", "partition_key", "sort_key", "created_at_ms", "uuid", "settings_json", "tables_max", "indexes", "streams", "load_job_json", "global_table", "key", "is_encrypted", "has_one_router")
     NAME_FIELD_NUMBER: _ClassVar[int]
     REGION_FIELD_NUMBER: _ClassVar[int]
     PARTITION_KEY_FIELD_NUMBER: _ClassVar[int]
@@ -637,6 +637,7 @@ class CreateTable(_message.Message):
     GLOBAL_TABLE_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     IS_ENCRYPTED_FIELD_NUMBER: _ClassVar[int]
+    HAS_ONE_ROUTER_FIELD_NUMBER: _ClassVar[int]
     name: str
     region: str
     partition_key: KeyAttribute
@@ -651,7 +652,8 @@ class CreateTable(_message.Message):
     global_table: GlobalTable
     key: TableKey
     is_encrypted: bool
-    def __init__(self, name: _Optional[str] = ..., region: _Optional[str] = ..., partition_key: _Optional[_Union[KeyAttribute, _Mapping]] = ..., sort_key: _Optional[_Union[KeyAttribute, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., uuid: _Optional[str] = ..., settings_json: _Optional[bytes] = ..., tables_max: _Optional[int] = ..., indexes: _Optional[_Iterable[_Union[Index, _Mapping]]] = ..., streams: _Optional[_Iterable[_Union[Stream, _Mapping]]] = ..., load_job_json: _Optional[bytes] = ..., global_table: _Optional[_Union[GlobalTable, _Mapping]] = ..., key: _Optional[_Union[TableKey, _Mapping]] = ..., is_encrypted: _Optional[bool] = ...) -> None: ...
+    has_one_router: bool
+    def __init__(self, name: _Optional[str] = ..., region: _Optional[str] = ..., partition_key: _Optional[_Union[KeyAttribute, _Mapping]] = ..., sort_key: _Optional[_Union[KeyAttribute, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., uuid: _Optional[str] = ..., settings_json: _Optional[bytes] = ..., tables_max: _Optional[int] = ..., indexes: _Optional[_Iterable[_Union[Index, _Mapping]]] = ..., streams: _Optional[_Iterable[_Union[Stream, _Mapping]]] = ..., load_job_json: _Optional[bytes] = ..., global_table: _Optional[_Union[GlobalTable, _Mapping]] = ..., key: _Optional[_Union[TableKey, _Mapping]] = ..., is_encrypted: _Optional[bool] = ..., has_one_router: _Optional[bool] = ...) -> None: ...
 
 class IndexSettings(_message.Message):
     __slots__ = ("index_id", "settings_json")
@@ -766,16 +768,18 @@ class Tuning(_message.Message):
     def __init__(self, tunable: _Optional[_Union[Tunable, str]] = ..., value: _Optional[int] = ...) -> None: ...
 
 class DeleteTable(_message.Message):
-    __slots__ = ("name", "region", "table_id", "if_revision")
+    __slots__ = ("name", "region", "table_id", "if_revision", "has_one_router")
     NAME_FIELD_NUMBER: _ClassVar[int]
     REGION_FIELD_NUMBER: _ClassVar[int]
     TABLE_ID_FIELD_NUMBER: _ClassVar[int]
     IF_REVISION_FIELD_NUMBER: _ClassVar[int]
+    HAS_ONE_ROUTER_FIELD_NUMBER: _ClassVar[int]
     name: str
     region: str
     table_id: int
     if_revision: int
-    def __init__(self, name: _Optional[str] = ..., region: _Optional[str] = ..., table_id: _Optional[int] = ..., if_revision: _Optional[int] = ...) -> None: ...
+    has_one_router: bool
+    def __init__(self, name: _Optional[str] = ..., region: _Optional[str] = ..., table_id: _Optional[int] = ..., if_revision: _Optional[int] = ..., has_one_router: _Optional[bool] = ...) -> None: ...
 
 class ActivateTable(_message.Message):
     __slots__ = ("table_id",)

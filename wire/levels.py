@@ -111,6 +111,8 @@ CHILD_COMMITS_LEVEL = 13
 FAULT_LIST_LEVEL = 13
 # The catalog stores each table and stream under a key of its own, and only changes are sent (Catalog.changes).
 CATALOG_CHANGES_LEVEL = 13
+# The only router of a cluster can create and delete a table in one step (`has_one_router`).
+ONE_STEP_TABLES_LEVEL = 13
 
 # The level that each CatalogCommand requires. An older catalog replica would ignore an unknown command and diverge.
 # `set_level` requires none, because it is proposed only when every process supports the new level.
@@ -141,6 +143,8 @@ def storage_format(level: int) -> int:
 
 def is_command_allowed(command: catalog_pb2.CatalogCommand, level: int) -> bool:
     """Whether every process of a cluster at `level` understands the command."""
+    if command.create_table.has_one_router or command.delete_table.has_one_router:
+        return level >= ONE_STEP_TABLES_LEVEL
     if command.change_table.change_id:
         return level >= CHANGE_IDS_LEVEL
     if command.tune.tunable in (catalog_pb2.STREAM_DELAY_MS, catalog_pb2.STREAM_RETENTION_MS):

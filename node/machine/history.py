@@ -222,7 +222,8 @@ class History:
             self.all_outboxes.pop(stream.stream_id, None)
             self.read_at_s.pop(stream.stream_id, None)
             self.size_bytes -= stream.counted_bytes
-            if self._largest is not None and self._largest.pop(stream.stream_id, None) and stream.counted_bytes:
+            was_large = self._largest is not None and self._largest.pop(stream.stream_id, None) is not None
+            if was_large and stream.counted_bytes:
                 self._largest = None
             self.streams.pop(stream.stream_id).drop()
         else:

@@ -52,6 +52,7 @@ def submit_creation(services: Services, call: Call, command: pb.CreateTable) -> 
     def on_result(result: pb.CatalogResult) -> None:
         _created(services, call, result, command.name, command.uuid)
 
+    command.has_one_router = services.changes_tables_in_one_step
     submit_command(services, call, pb.CatalogCommand(create_table=command), on_result, on_result)
 
 

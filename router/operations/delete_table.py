@@ -26,10 +26,15 @@ from wire import catalog_pb2 as pb
 
 
 def delete_table(services: Services, call: Call, request: dict[str, Any]) -> None:
-    if not call.catalog_confirmed:
-        # A stale copy could wrongly show deletion protection as on. The revision check catches only the reverse.
+    if not (call.catalog_confirmed or services.changes_tables_in_one_step):
+        # Another router may have replaced the table.
         raise NeedsCatalog
-    _delete(services, call, find_any(services, call, request["TableName"]), limits.TABLE_CHANGE_ATTEMPTS_MAX)
+    table = find_any(services, call, request["TableName"])
+    may_be_refused = table.settings.get("DeletionProtectionEnabled") or table.recordings
+    if may_be_refused and not call.catalog_confirmed:
+        # A stale copy could wrongly show an obstacle. The revision check catches only the reverse.
+        raise NeedsCatalog
+    _delete(services, call, table, limits.TABLE_CHANGE_ATTEMPTS_MAX)
 
 
 def _delete(services: Services, call: Call, table: TableInfo, attempts_left: int) -> None:
@@ -43,6 +48,7 @@ def _delete(services: Services, call: Call, table: TableInfo, attempts_left: int
     if table.global_table is not None:
         check_leaving(table.global_table, services.clock.wall_ms())
     command = pb.DeleteTable(name=table.name, region=table.region, table_id=table.table_id, if_revision=table.revision)
+    command.has_one_router = services.changes_tables_in_one_step
 
     def on_result(result: pb.CatalogResult) -> None:
         if result.outcome == pb.CATALOG_CONFLICT and attempts_left:

@@ -9,7 +9,7 @@ from topology.catalog.reset import RETIRED_IDS_MAX, is_needed
 from topology.catalog.state_machine import CatalogState
 from topology.catalog.tables import SYSTEM_REGION
 from wire import catalog_pb2 as pb
-from wire.levels import EMPTYING_LEVEL, RESET_LEVEL, is_command_allowed
+from wire.levels import EMPTYING_LEVEL, ONE_STEP_TABLES_LEVEL, RESET_LEVEL, is_command_allowed
 
 pytestmark = pytest.mark.unit
 
@@ -178,3 +178,43 @@ def test_forgetting_the_id_of_a_deleted_table_is_idempotent() -> None:
     state = state_with(pb.Catalog(retired_ids=[2, 3]))
     assert [state.apply(forget_retired(2, 7)).version for _ in range(2)] == [2, 2]
     assert (state.catalog.retired_ids, state.catalog.cleanups) == ([3], 1)
+
+
+PLAIN = {"name": "t", "region": "eu", "partition_key": {"name": "k", "type": pb.KEY_S}, "tables_max": 9}
+GLOBAL = {
+    "name": "i",
+    "kind": pb.INDEX_GLOBAL,
+    "projection": pb.PROJECT_ALL,
+    "partition_keys": [PLAIN["partition_key"]],
+}
+
+
+@pytest.mark.parametrize(
+    ("fields", "is_active"),
+    [
+        ({}, True),
+        ({"has_one_router": False}, False),
+        ({"indexes": [GLOBAL]}, False),
+        ({"streams": [{}]}, False),
+        ({"load_job_json": b"[]"}, False),
+        ({"is_encrypted": True}, False),
+    ],
+)
+def test_the_only_router_creates_a_table_in_one_step_unless_partitions_must_prepare(fields, is_active):
+    state = state_with(pb.Catalog(encryption={"root_key_id": "1"}))
+    result = state.apply(pb.CatalogCommand(create_table=PLAIN | {"has_one_router": True} | fields))
+    assert result.table.state == (pb.TABLE_ACTIVE if is_active else pb.TABLE_CREATING)
+
+
+@pytest.mark.parametrize(
+    ("fields", "has_one_router", "retired"),
+    [({"indexes": [GLOBAL]}, True, [9, 10]), ({}, False, []), ({"streams": [{}]}, True, [])],
+)
+def test_the_only_router_deletes_a_table_in_one_step_unless_it_has_a_stream(fields, has_one_router, retired):
+    state = state_with(pb.Catalog())
+    state.apply(pb.CatalogCommand(create_table=PLAIN | fields))
+    state.apply(pb.CatalogCommand(activate_table={"table_id": 9}))
+    command = pb.CatalogCommand(delete_table={"name": "t", "region": "eu", "has_one_router": has_one_router})
+    assert state.apply(command).table.state == pb.TABLE_DELETING
+    assert (list(state.catalog.retired_ids), state.table_by_name("eu", "t") is None) == (retired, bool(retired))
+    assert is_command_allowed(command, ONE_STEP_TABLES_LEVEL - 1) is not has_one_router

@@ -16,7 +16,7 @@ from topology.catalog.stream_changes import RECORDING, new_stream
 from topology.catalog.tables import SYSTEM_REGION
 from wire import catalog_pb2 as pb
 
-# Once there are this many `retired_ids`, a reset deletes tables in the usual way, which waits for the partitions.
+# Once there are this many `retired_ids`, tables are deleted in the usual way, which waits for the partitions.
 RETIRED_IDS_MAX: Final = 1024
 
 
@@ -55,8 +55,7 @@ def after_reset(catalog: pb.Catalog, command: pb.Reset) -> pb.Catalog:
         is_kept = command.kept.get(table.table_id) == table.revision
         if table.region == SYSTEM_REGION:
             result.tables.append(table)
-        elif (is_kept or command.has_one_router) and _can_retire(table) and len(result.retired_ids) < RETIRED_IDS_MAX:
-            result.retired_ids.extend([table.table_id, *(index.index_id for index in table.indexes)])
+        elif (is_kept or command.has_one_router) and retire(result, table):
             if is_kept:
                 _add_emptied(result, table, own_streams.get(table.table_id, []), command)
         else:
@@ -79,11 +78,17 @@ def forget_retired(catalog: pb.Catalog, command: pb.ForgetRetired) -> bool:
     return True
 
 
-def _can_retire(table: pb.Table) -> bool:
-    """Whether the table has no change in progress, and no job, region or KMS key must be notified of its deletion."""
+def retire(catalog: pb.Catalog, table: pb.Table) -> bool:
+    """Add the ids of a table that is about to be removed to `retired_ids`, and return whether that was possible.
+
+    The table must have no change in progress, and no job, region or KMS key that must be notified of its deletion.
+    """
     is_settled = table.state == pb.TABLE_ACTIVE and all(index.state == pb.INDEX_ACTIVE for index in table.indexes)
     is_shared = table.recordings or table.HasField("global_table") or table.HasField("key")
-    return is_settled and not is_shared and not encryption.is_encrypting(table)
+    if not is_settled or is_shared or encryption.is_encrypting(table) or len(catalog.retired_ids) >= RETIRED_IDS_MAX:
+        return False
+    catalog.retired_ids.extend([table.table_id, *(index.index_id for index in table.indexes)])
+    return True
 
 
 def _add_emptied(catalog: pb.Catalog, old: pb.Table, streams: list[pb.Stream], command: pb.Reset) -> None:
@@ -104,8 +109,8 @@ def _add_emptied(catalog: pb.Catalog, old: pb.Table, streams: list[pb.Stream], c
     catalog.streams.extend([new_stream(catalog, table, stream) for stream in streams])
     if old.encryption:
         encryption.start_new(catalog.encryption, table)
-    elif command.has_one_router and not table.indexes and not streams:
-        # The partitions have nothing to prepare, and no other router can still be using the old id.
+    if command.has_one_router and table_changes.needs_no_preparation(table):
+        # No other router can still be using the old id.
         table.state = pb.TABLE_ACTIVE
     catalog.tables.append(table)
 

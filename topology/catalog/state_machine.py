@@ -210,6 +210,8 @@ class CatalogState:
         table = table_changes.new_table(command, self._base.next_table_id)
         if command.is_encrypted or encryption.must_encrypt(self._base.encryption, table):
             encryption.start_new(self._base.encryption, table)
+        if command.has_one_router and table_changes.needs_no_preparation(table):
+            table.state = pb.TABLE_ACTIVE
         self._base.next_table_id += 1 + len(table.indexes)
         self._streams.enable(table, command.streams)
         self._put(table)
@@ -226,7 +228,10 @@ class CatalogState:
             return self._result(pb.CATALOG_TABLE_NOT_ACTIVE, table)
         if not table_changes.is_deletable_by(table, command):
             return self._result(pb.CATALOG_CONFLICT, table)
-        return self._replace(table, table_changes.in_state(table, pb.TABLE_DELETING))
+        deleting = table_changes.in_state(table, pb.TABLE_DELETING)
+        if command.has_one_router and not self._streams.of(table.table_id) and reset.retire(self._base, table):
+            return self._remove(deleting)
+        return self._replace(table, deleting)
 
     def _activate(self, command: pb.ActivateTable) -> pb.CatalogResult:
         table = self._by_id.get(command.table_id)
@@ -249,6 +254,9 @@ class CatalogState:
             return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED, table)
         # Disable the streams only now. Partitions record until they drop the table, so no acknowledged write is missed.
         self._streams.disable_for_deleted_table(table)
+        return self._remove(table)
+
+    def _remove(self, table: pb.Table) -> pb.CatalogResult:
         self.records.tables.set(table.table_id, None)
         del self._by_name[table.region, table.name]
         self._count_by_region[table.region] -= 1

@@ -51,7 +51,8 @@ class Streams:
             if stream.state != pb.STREAM_DISABLED:
                 self._live.setdefault(stream.table_id, {})[stream.stream_id] = stream
 
-    def _of(self, table_id: int) -> list[pb.Stream]:
+    def of(self, table_id: int) -> list[pb.Stream]:
+        """Return the table's streams that are not DISABLED."""
         return [stream for _, stream in sorted(self._live.get(table_id, {}).items())]
 
     def _put(self, stream: pb.Stream, *, is_removed: bool = False) -> None:
@@ -69,11 +70,11 @@ class Streams:
 
     def recording_ids(self, table_id: int) -> set[int]:
         """Return the ids of the table's streams that are ENABLING or ENABLED."""
-        return {stream.stream_id for stream in self._of(table_id) if stream.state in RECORDING}
+        return {stream.stream_id for stream in self.of(table_id) if stream.state in RECORDING}
 
     def are_settled(self, table_id: int) -> bool:
         """Whether none of the table's streams is ENABLING or DISABLING, ignoring archive streams."""
-        return not any(stream.state in UNSETTLED and not stream.job_json for stream in self._of(table_id))
+        return not any(stream.state in UNSETTLED and not stream.job_json for stream in self.of(table_id))
 
     def read_by(self, consumer: str) -> pb.Stream | None:
         """Return the oldest hidden stream of an internal reader, or None."""
@@ -120,7 +121,7 @@ class Streams:
 
     def roll_over(self, table_id: int) -> bool:
         """Request a shard rollover of a table's public stream. Returns False if the table has no enabled stream."""
-        for stream in self._of(table_id):
+        for stream in self.of(table_id):
             if stream.state in RECORDING and not stream.consumer:
                 self._change(stream, pb.Stream(rollovers=stream.rollovers + 1))
                 return True

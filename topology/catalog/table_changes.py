@@ -55,6 +55,12 @@ def new_table(command: pb.CreateTable, table_id: int) -> pb.Table:
     return table
 
 
+def needs_no_preparation(table: pb.Table) -> bool:
+    """Whether the partitions can serve a new table without first logging an index, a stream or its encryption."""
+    has_job = table.recordings or table.load_job_json
+    return not (table.indexes or table.has_unsettled_stream or table.encryption or has_job)
+
+
 def has_settled_indexes(table: pb.Table) -> bool:
     """Whether all indexes that are visible to clients are ACTIVE."""
     return all(index.state == pb.INDEX_ACTIVE for index in table.indexes if index.name)
