@@ -139,6 +139,14 @@ class Transfer:
         parts = self._group.parts
         return parts.latencies.election_s(parts.self_id, self._group.members.quorums, low)
 
+    def _campaign_slack_s(self) -> float:
+        """Return how much longer the campaign takes. A faster voter does not need this leader's slow majority."""
+        group, target = self._group, self._target
+        if target is None or self._can_commit:
+            return self._slack_s()
+        latencies = group.parts.latencies
+        return latencies.round_trip_s([target]) + latencies.election_s(target, group.membership.quorums_with(target))
+
     def _candidates(self) -> list[str]:
         leader = self._group.leader
         return [] if leader is None else [voter for voter in sorted(leader.electable) if self._target in (None, voter)]
@@ -168,7 +176,7 @@ class Transfer:
             if self._is_invited:
                 # A write that is appended before the target's vote request arrives would make the target lose.
                 pause_s = max(TRANSFER_PAUSE_S, group.parts.settings.election_timeout_min_s)
-                self.paused_until = now + pause_s + self._slack_s()
+                self.paused_until = now + pause_s + self._campaign_slack_s()
         is_refused = self._target in refused or (bool(refused) and not group.members.transfer_candidates)
         if now >= self.paused_until:
             # The paused work must run before the next attempt, however long this one took.

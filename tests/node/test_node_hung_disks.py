@@ -302,6 +302,25 @@ def test_leader_serves_for_a_moment_after_a_long_hand_over_has_failed():
     assert transfer.try_hand_over_to(105.5, target)
 
 
+@pytest.mark.parametrize(("round_trip_s", "paused_for_s"), [(0.0, 0.5), (1.0, 1.5)])
+def test_hand_over_pause_allows_for_the_link_to_the_target_but_no_other_slow_part(round_trip_s, paused_for_s):
+    cluster = QuietCluster()
+    allow_refusing_transfers(cluster)
+    leader = cluster.leader(1)
+    cluster.run(2.0)
+    group, transfer = leader.host.group(1), leader.host.replicas[1].transfer
+    target, other = group.members.peers
+    latencies = group.parts.latencies
+    # The leader's own majority is slow, and the target's is not.
+    latencies.reports[leader.node_id].syncs[leader.node_id].low_s = 2.0
+    latencies.links[other].completed(3.0)
+    latencies.links[target].completed(round_trip_s)
+    assert transfer.try_hand_over_to(100.0, target)
+    assert not transfer.advance(100.0, is_idle=True)
+    assert group.leader.has_offered_transfer
+    assert transfer.paused_until - 100.0 == pytest.approx(paused_for_s, abs=0.1)
+
+
 def test_writes_that_resume_after_a_failed_hand_over_do_not_extend_its_pause():
     _, slow = with_slow_leader(0.3)
     group, transfer = slow.host.group(1), slow.host.replicas[1].transfer
