@@ -7,9 +7,11 @@ from __future__ import annotations
 
 import copy
 from collections.abc import Sequence
+from itertools import chain
 
 from rich.console import Console, ConsoleOptions, RenderResult
 from rich.measure import Measurement
+from rich.segment import Segment, SegmentLines
 from rich.table import Column, Table
 
 # Wider than any table, so that measuring at this width gives a table's natural width.
@@ -70,6 +72,48 @@ class FittedTable(Table):
         for index, column in enumerate(narrower.columns):
             column._index = index
         return narrower
+
+
+class LongTable(FittedTable):
+    """A bordered table of single-line strings, which looks like a FittedTable but is fast with thousands of rows.
+
+    rich measures and lays out every cell several times. Here it does so only for the widest cell of each column.
+    """
+
+    def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
+        if not self.rows or self.box is None:
+            yield from super().__rich_console__(console, options)
+            return
+        cells = {column.header: [str(cell) for cell in column.cells] for column in self.columns}
+        texts = {cell: console.render_str(cell, highlight=False) for cell in set().union(*cells.values())}
+        sample = copy.copy(self)
+        sample.columns, sample.rows = [column.copy() for column in self.columns], []
+        sample.add_row(*(max(column, key=lambda cell: texts[cell].cell_len) for column in cells.values()))
+        fitting = sample._fitted(console, options)
+        *head, _, bottom = Segment.split_lines(Table.__rich_console__(fitting, console, options))  # type: ignore[arg-type]
+
+        box = self.box.substitute(options, safe=console.safe_box)
+        widths, body = [], []
+        for column in fitting.columns:
+            width = max(Measurement.get(console, options, cell).maximum for cell in (column.header, *column.cells))
+            drawn = {}
+            for cell in set(cells[column.header]):
+                gap = " " * (width - texts[cell].cell_len)
+                before, after = (gap, "") if column.justify == "right" else ("", gap)
+                drawn[cell] = [
+                    Segment(f" {before}"),
+                    *texts[cell].render(console),
+                    Segment(f"{after} {box.mid_vertical}"),
+                ]
+            widths.append(width + 2)
+            body.append([drawn[cell] for cell in cells[column.header]])
+
+        lines, rule = head, [Segment(box.get_row(widths))]
+        for row, drawn_cells in zip(self.rows, zip(*body, strict=True), strict=True):
+            lines.append(list(Segment.simplify(chain([Segment(box.mid_left)], *drawn_cells))))
+            if row.end_section and row is not self.rows[-1]:
+                lines.append(rule)
+        yield SegmentLines([*lines, bottom], new_lines=True)
 
 
 def _slack(column: Column, console: Console, unlimited: ConsoleOptions) -> int:

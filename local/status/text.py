@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from rich.markup import escape
 
 from local.base.invocation import TRIZONE
-from local.base.text_tables import FittedTable
+from local.base.text_tables import FittedTable, LongTable
 from local.status.cluster_status import CacheNodeRow, ClusterStatus, NodeRow, RouterRow
 from runtime.compiled import COMPILED, INTERPRETED
 from runtime.plurals import listed
@@ -73,7 +73,7 @@ def _state(router: RouterRow) -> str:
 def partition_table(status: ClusterStatus) -> FittedTable:
     """Return a table of the partitions and their leaders, with one row for each replica."""
     numbers = ("term", "commit", "applied", "last", "lag")
-    table = FittedTable(
+    table = LongTable(
         *("partition", "from hash", "leader", "term", "replica", "role", "commit", "applied", "last", "lag"),
         title="partitions",
         numbers=numbers,
@@ -97,7 +97,7 @@ def partition_table(status: ClusterStatus) -> FittedTable:
 
 def family_table(status: ClusterStatus) -> FittedTable:
     """The data partitions as a tree, each below the one that it was split from."""
-    table = FittedTable(
+    table = LongTable(
         *("partition", "hashes", "share", "MiB", "ops/s", "split by", "split at"),
         title="hash ranges",
         numbers=("share", "MiB", "ops/s"),

@@ -7,7 +7,7 @@ import io
 import pytest
 from rich.console import Console
 
-from local.base.text_tables import UNLIMITED_WIDTH, FittedTable
+from local.base.text_tables import UNLIMITED_WIDTH, FittedTable, LongTable
 
 pytestmark = pytest.mark.unit
 
@@ -53,3 +53,22 @@ def test_long_cell_is_not_truncated_in_a_pipe() -> None:
     table = FittedTable("name")
     table.add_row("x" * 5000)
     assert "x" * 5000 in rendered(table, UNLIMITED_WIDTH)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "ascii"])
+@pytest.mark.parametrize("width", [14, 25, 32, 80, UNLIMITED_WIDTH])
+@pytest.mark.parametrize("row_count", [0, 1, 6])
+def test_long_table_prints_the_same_as_a_fitted_table(row_count, width, encoding):
+    wide_name = "名前が長い" if encoding == "utf-8" else "long name"
+    roles = ["leader", "[red]down[/]", "", wide_name, "  indented", r"\[escaped]"]
+    printed = []
+    for kind in (FittedTable, LongTable):
+        table = kind("partition", "role", "commit", "lag", title="rows", numbers=("commit", "lag"), drops=("commit",))
+        for number, role in enumerate(roles[:row_count]):
+            table.add_row(str(number), role, str(100**number), "-", end_section=number % 2 == 1)
+        file = io.TextIOWrapper(io.BytesIO(), encoding=encoding)
+        console = Console(file=file, width=width, color_system="standard", force_terminal=True, no_color=False)
+        with console.capture() as capture:
+            console.print(table)
+        printed.append(capture.get())
+    assert printed[1] == printed[0]
