@@ -299,9 +299,9 @@ class NodeService:
     def _add_replicas(self, status: data_pb2.NodeStatus) -> None:
         host, catalog = self._host, self._host.catalog
         streams = host.catalog_records.streams.by_id
+        targets = {placed.id: placed.target_replicas for placed in catalog.partitions} if catalog is not None else {}
         for group_id, partition in host.replicas.items():
             group = host.group(group_id).status()
-            placed = moves.find(catalog, group_id) if catalog is not None else None
             status.replicas.add(
                 partition=group_id,
                 role=group.role,
@@ -317,7 +317,7 @@ class NodeService:
                 voters=group.membership.voters,
                 pair=group.membership.pair,
                 learners=group.membership.learners,
-                target_replicas=placed.target_replicas if placed is not None else (),
+                target_replicas=targets.get(group_id, ()),
                 missing_since_ms=host.group(group_id).journal.missing_since_ms,
                 history_bytes=partition.state.history.size_bytes,
                 history_bytes_max=host.replicas.history_bytes_max,
