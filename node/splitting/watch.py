@@ -24,7 +24,7 @@ from runtime.machine import Machine
 from topology.placement import splits
 from topology.placement.moves import find
 from topology.placement.spare_cpu import nodes_with_spare_cpu
-from topology.placement.split_policy import Sample, may_split, plan_split
+from topology.placement.split_policy import Sample, plan_split, splittable_from_ms
 from wire import catalog_pb2 as pb
 from wire import data_pb2
 from wire.levels import SPLITS_LEVEL
@@ -69,6 +69,10 @@ class SplitWatch:
         self._applied: dict[int, int] = {}
         self._measured: dict[int, _Measured] = {}
         self._wanted: list[pb.SplitPartition] = []
+        # Derived once from each catalog, because a search of it for every partition would block the node for seconds.
+        self._catalog_version = 0
+        self._child_hashes: dict[int, list[bytes]] = {}
+        self._splittable_from_ms: dict[int, int] = {}
         # The sizes shown in the status, when they were estimated, and each partition's number of splits at that time.
         self._shown_bytes: dict[int, int] = {}
         self._shown_at = -math.inf
@@ -116,13 +120,13 @@ class SplitWatch:
         """Whether this node leads the partition, the catalog lists all its splits, and another split is allowed."""
         host, catalog = self._host, self._host.catalog
         replica = host.replicas.get(group_id)
-        return (
-            catalog is not None
-            and replica is not None
-            and replica.group.is_ready_leader
-            and replica.state.lineage.splits == len(splits.children_of(catalog, group_id))
-            and may_split(catalog, group_id, self._settings, host.settings.partitions_max, self._clock.wall_ms())
-        )
+        if catalog is None or replica is None or not replica.group.is_ready_leader:
+            return False
+        if catalog.version != self._catalog_version:
+            self._catalog_version, self._child_hashes = catalog.version, splits.child_hashes(catalog)
+            self._splittable_from_ms = splittable_from_ms(catalog, self._settings, host.settings.partitions_max)
+        is_recorded = replica.state.lineage.splits == len(self._child_hashes.get(group_id, ()))
+        return is_recorded and self._clock.wall_ms() >= self._splittable_from_ms.get(group_id, math.inf)
 
     def _plan(self, group_id: int, samples: Iterable[Sample], reason: pb.SplitReason) -> pb.SplitPartition | None:
         catalog = self._host.catalog
@@ -163,9 +167,10 @@ class SplitWatch:
             measured = self._measured.get(group_id)
             is_current = measured is not None and measured.applied_index == self._applied.get(group_id)
             if not is_current and self._may_split(group_id):
-                sizes = sizes or self._sizes()
-                # The memtables cannot be attributed, so assume that this partition owns all of their contents.
-                memtable_bytes = sum(size.memtable_bytes for size in sizes.values())
+                if sizes is None:
+                    sizes = self._sizes()
+                    # The memtables cannot be attributed, so assume that each partition owns all of their contents.
+                    memtable_bytes = sum(size.memtable_bytes for size in sizes.values())
                 if await self._measure(store, group_id, sizes.get(group_id, Size()), memtable_bytes):
                     sizes = None  # partitions may have split during the count
 

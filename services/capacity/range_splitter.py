@@ -22,7 +22,7 @@ from services.jobs.cluster import Cluster
 from topology.catalog.capacity import partition_of
 from topology.catalog.throttling import Switches
 from topology.placement.split_policy import may_split, plan_split
-from topology.placement.splits import last_split_ms
+from topology.placement.splits import last_splits_ms
 from wire import catalog_pb2 as pb
 
 log = get_logger()
@@ -85,7 +85,7 @@ class RangeSplitter:
         plan = plan_split(catalog, partition, hot.samples, pb.SPLIT_BY_THROTTLING, count_max)
         if plan is None:
             return
-        if await self._total_rate(range_id, last_split_ms(catalog, partition)) >= self._threshold(range_id.is_write):
+        if await self._total_rate(range_id, last_splits_ms(catalog)[partition]) >= self._threshold(range_id.is_write):
             result = await cluster.command(pb.CatalogCommand(split_partition=plan))
             if result.outcome == pb.CATALOG_OK:
                 log.info("split_planned", partition=partition, reason="throttling", table_id=range_id.table_id)

@@ -6,14 +6,13 @@ Invariant: a plan takes effect only if the partition has not split since the cat
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
 from collections.abc import Iterable
 from itertools import accumulate
 from typing import Final
 
-from topology.placement.assignment import CATALOG_PARTITION
-from topology.placement.moves import find
-from topology.placement.splits import children_of, last_split_ms, planned_count, ring_of
+from topology.placement.splits import children_of, data_partitions, last_splits_ms, planned_count, ring_of
 from topology.settings.partitions import SplitSettings
 from wire import catalog_pb2 as pb
 from wire.levels import SPLITS_LEVEL
@@ -28,14 +27,19 @@ Sample = tuple[bytes, float]
 
 def may_split(catalog: pb.Catalog, partition_id: int, settings: SplitSettings, count_max: int, now_ms: int) -> bool:
     """Whether a partition may split automatically now."""
-    partition = find(catalog, partition_id)
-    if not settings.automatic or catalog.level < SPLITS_LEVEL or partition is None or partition_id == CATALOG_PARTITION:
-        return False
-    is_moving = bool(partition.target_replicas) and not partition.is_move_stalled
-    if partition.split.child or is_moving or partition.awaits_placement:
-        return False
-    split_at_ms = last_split_ms(catalog, partition_id)
-    return planned_count(catalog) < count_max and (not split_at_ms or now_ms - split_at_ms >= settings.rest_ms)
+    return now_ms >= splittable_from_ms(catalog, settings, count_max).get(partition_id, math.inf)
+
+
+def splittable_from_ms(catalog: pb.Catalog, settings: SplitSettings, count_max: int) -> dict[int, int]:
+    """Map each partition that may split automatically to the Unix time at which its rest ends, or to 0."""
+    if not settings.automatic or catalog.level < SPLITS_LEVEL or planned_count(catalog) >= count_max:
+        return {}
+    split_at_ms, from_ms = last_splits_ms(catalog), {}
+    for partition in data_partitions(catalog):
+        is_moving = bool(partition.target_replicas) and not partition.is_move_stalled
+        if not (partition.split.child or is_moving or partition.awaits_placement):
+            from_ms[partition.id] = split_at_ms[partition.id] + settings.rest_ms if split_at_ms[partition.id] else 0
+    return from_ms
 
 
 def median_cut(samples: Iterable[Sample]) -> bytes:

@@ -74,10 +74,10 @@ def children_of(catalog: pb.Catalog, partition_id: int) -> list[pb.Partition]:
     return [partition for partition in catalog.partitions if partition.parent == partition_id != CATALOG_PARTITION]
 
 
-def last_split_ms(catalog: pb.Catalog, partition_id: int) -> int:
-    """Return the time of the last split that created or shrank the partition, or 0 if there was none."""
-    related = [one for one in catalog.partitions if partition_id in (one.id, one.parent)]
-    return max((partition.created_at_ms for partition in related), default=0)
+def last_splits_ms(catalog: pb.Catalog) -> dict[int, int]:
+    """Map each partition to the time of the last split that created or shrank it, or to 0 if there was none."""
+    oldest_first = sorted(catalog.partitions, key=lambda partition: partition.created_at_ms)
+    return {related: child.created_at_ms for child in oldest_first for related in (child.id, child.parent)}
 
 
 def planned_count(catalog: pb.Catalog) -> int:
