@@ -208,7 +208,7 @@ bench-sdk:        $(TESTS) ; @$(RUN_BENCHMARK)
 bench-splits:     $(STAMP) ; @$(RUN_BENCHMARK)
 bench-streams:    $(STAMP) ; @$(RUN_BENCHMARK)
 bench-sustained:  $(STAMP) ; @$(RUN_BENCHMARK)
-bench-tables:     $(STAMP) ; @$(RUN_BENCHMARK)
+bench-tables:     $(STAMP) ; @$(CACHING) $(RUN_BENCHMARK)
 bench-testing:    $(TESTS) ; @$(CACHING) $(BENCHMARKS) testing $(if $(BASE),--base $(BASE)) $(ARGS)
 bench-vectors:    $(STAMP) ; @$(RUN_BENCHMARK)
 

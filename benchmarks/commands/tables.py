@@ -2,6 +2,7 @@
 
 The table has a global index, a stream and TTL. Both clusters run at once and take turns, so that a change in the
 machine's speed affects both. Costs are the CPU time of all of a cluster's processes, including their background work.
+It then runs one cluster with many nodes and one with many partitions.
 """
 
 from __future__ import annotations
@@ -11,11 +12,21 @@ import statistics
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager
+from pathlib import Path
 from typing import Any
 
+from benchmarks.commands.testing import TRIZONE, run_timed
 from benchmarks.harness.cluster import Client, Target, pause, temporary_cluster
 from benchmarks.harness.process_memory import proportional_mb
-from benchmarks.harness.program import add_folder_option, argument_parser, echo, echo_conditions, machine, run_program
+from benchmarks.harness.program import (
+    add_folder_option,
+    argument_parser,
+    echo,
+    echo_conditions,
+    machine,
+    now_s,
+    run_program,
+)
 from benchmarks.load.generators import CpuMeter, Load, OwnGenerator
 from benchmarks.load.requests import CHANGE_PLAIN
 from local.base.errors import CommandError
@@ -23,6 +34,9 @@ from local.base.signals import StopRequests
 
 TABLES_PER_ROUND = 30
 FILL_THREADS = 16
+# Nodes and partitions.
+LARGE_CLUSTERS = ((30, 30), (3, 1024))
+STATUS_RUNS = 5
 PUT_CONNECTIONS, PUT_KEYS, PUT_SECONDS = 16, 1000, 1.0
 DEFINITION = {
     "BillingMode": "PAY_PER_REQUEST",
@@ -80,9 +94,15 @@ class Cluster:
             for number in range(TABLES_PER_ROUND):
                 step(f"measured-{number}")
             costs[title] = (self._cpu_ms() - before_ms) / TABLES_PER_ROUND
+        before_ms, puts = self._cpu_ms(), self.puts_per_s() * PUT_SECONDS
+        return costs | {"put": (self._cpu_ms() - before_ms) / puts}
+
+    def puts_per_s(self) -> float:
         load = Load(self._target.host, self._target.port, CHANGE_PLAIN, PUT_CONNECTIONS, PUT_KEYS, PUT_SECONDS)
-        before_ms, result = self._cpu_ms(), OwnGenerator().run(load, CpuMeter({}), self._stops)
-        return costs | {"put": (self._cpu_ms() - before_ms) / (result.operations_per_s * PUT_SECONDS)}
+        result = OwnGenerator().run(load, CpuMeter({}), self._stops)
+        if result.errors or not result.operations_per_s:
+            raise CommandError(f"{result.errors} puts failed, and {result.operations_per_s:.0f} per second succeeded")
+        return result.operations_per_s
 
     def memory_mb(self) -> float:
         return proportional_mb(self._target.processes.values())
@@ -101,6 +121,22 @@ def compare(title: str, empty: Cluster, full: Cluster, rounds: int) -> None:
         )
 
 
+def run_large(nodes: int, partitions: int, parent: Path, stops: StopRequests) -> None:
+    began_s = now_s()
+    with temporary_cluster(parent, "os", stops, lambda _: None, nodes=nodes, partitions=partitions) as target:
+        assert target.folder is not None, "a cluster of our own"
+        start_s, cluster = now_s() - began_s, Cluster(target, stops)
+        status = [TRIZONE, "status", "--data", target.folder.path]
+        status_s = statistics.median(run_timed(status, stops) for _ in range(STATUS_RUNS))
+        began_s = now_s()
+        cluster.create("measured")
+        create_s = now_s() - began_s
+        echo(
+            f"{nodes} nodes, {partitions:,} partitions: start {start_s:.1f} s, status {status_s:.2f} s, create"
+            f" {create_s:.2f} s, {cluster.puts_per_s():,.0f} puts/s, {cluster.memory_mb():,.0f} MB"
+        )
+
+
 def measure(options: argparse.Namespace, stops: StopRequests) -> int:
     def started() -> AbstractContextManager[Target]:
         return temporary_cluster(options.folder, "os", stops, lambda _: None, partitions=options.partitions)
@@ -114,6 +150,8 @@ def measure(options: argparse.Namespace, stops: StopRequests) -> int:
                 filled = count if deletes else max(0, count - TABLES_PER_ROUND - 1)
                 full.fill(filled, [full.create, full.delete if deletes else full.change])
                 compare(f"{count:,} {title}", empty, full, options.rounds)
+    for nodes, partitions in () if options.no_large else LARGE_CLUSTERS:
+        run_large(nodes, partitions, options.folder, stops)
     return 0
 
 
@@ -123,6 +161,7 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("--streams", type=int, default=10_000, help="deleted streams; 0 skips this (default: 10000)")
     parser.add_argument("--partitions", type=int, help="the number of partitions (default: as in cluster.yaml)")
     parser.add_argument("--rounds", type=int, default=5, help="how often each cost is measured (default: 5)")
+    parser.add_argument("--no-large", action="store_true", help="skip the clusters with many nodes or partitions")
     add_folder_option(parser)
     options = parser.parse_args(arguments)
     if min(options.tables, options.streams) < 0 or options.rounds < 1:

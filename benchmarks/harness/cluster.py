@@ -30,8 +30,8 @@ from local.settings.ports import is_free, spare_ports
 from local.start.one_cluster import resolve_here
 from local.supervision.supervisor import Echo, Supervisor
 from runtime.clock import SystemClock
-from testbed.harness.settings import free_http_port
-from topology.settings.cluster import ClusterSettings
+from testbed.harness.settings import free_http_port, settings_text
+from topology.settings.cluster import ClusterSettings, load_settings
 from topology.settings.security import SecuritySettings
 
 CONFIG = Path(__file__).parents[2] / "cluster.yaml"
@@ -81,6 +81,7 @@ def temporary_cluster(
     echo: Echo,
     *,
     partitions: int | None = None,
+    nodes: int | None = None,
     archive: Mapping[str, int] | None = None,
     membership: Mapping[str, int] | None = None,
     is_encrypted: bool = False,
@@ -93,6 +94,9 @@ def temporary_cluster(
         folder = ClusterFolder(path)
         folder.create()
         requested = read_settings(CONFIG).model_copy(update={"durability": durability})
+        if nodes is not None:
+            text = settings_text(nodes=nodes, routers=1, overrides={}, data_folders={})
+            requested = requested.model_copy(update={"nodes": load_settings(text, CONFIG.name).nodes})
         if partitions is not None:
             count = requested.partitions.model_copy(update={"count": partitions})
             requested = requested.model_copy(update={"partitions": count})

@@ -181,12 +181,7 @@ def test_forgetting_the_id_of_a_deleted_table_is_idempotent() -> None:
 
 
 PLAIN = {"name": "t", "region": "eu", "partition_key": {"name": "k", "type": pb.KEY_S}, "tables_max": 9}
-GLOBAL = {
-    "name": "i",
-    "kind": pb.INDEX_GLOBAL,
-    "projection": pb.PROJECT_ALL,
-    "partition_keys": [PLAIN["partition_key"]],
-}
+GLOBAL = pb.Index(name="i", kind=pb.INDEX_GLOBAL, projection=pb.PROJECT_ALL, partition_keys=[PLAIN["partition_key"]])
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""A rolling upgrade from each released version loses nothing while clients write."""
+"""A rolling upgrade from each released version loses nothing while clients write and change tables."""
 
 from __future__ import annotations
 
@@ -15,8 +15,10 @@ import pytest
 from botocore.exceptions import ClientError
 from in_process_cli import run_trizone
 from refusals import refusal
+from table_builder import table_definition
 from upgrade_directories import HERE, run_in_process, run_in_subprocess
 
+from cli.inspection.stores import newest_catalog
 from local.data_dir.folder import read_settings
 from testbed.harness.clients import client_of, make_table
 from testbed.harness.settings import free_http_port, settings_text
@@ -29,6 +31,8 @@ FIRST, SECOND, LATEST = "469a5f8", "df8d258", "7d871606"
 TABLE = "counters"
 # Without a pause, the load takes a whole core from the processes that are being restarted.
 PAUSE_S = 0.02
+STREAM = {"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"}
+TIME_TO_LIVE = {"Enabled": True, "AttributeName": "expires"}
 # Each is refused by a different component: a node, the table of schedules, and the link between regions.
 NEW_COMMANDS = (
     ("stream", "delay", "100"),
@@ -96,6 +100,61 @@ class Load(threading.Thread):
         self.join()
 
 
+class TableChanges(threading.Thread):
+    """A client that creates tables with a stream, changes them, and deletes two in three."""
+
+    def __init__(self, client: Any) -> None:
+        super().__init__(name="table changes")
+        self.created: list[str] = []
+        self.kept: list[str] = []
+        self.failures: list[str] = []
+        self._client = client
+        self._stops = threading.Event()
+
+    def run(self) -> None:
+        while not self._stops.wait(10 * PAUSE_S) and not self.failures:
+            name = f"changed-{len(self.created):04}"
+            try:
+                self._send("create_table", **table_definition(name, "pk", StreamSpecification=STREAM))
+                self.created.append(name)
+                self._client.get_waiter("table_exists").wait(TableName=name, WaiterConfig={"Delay": 1})
+                self._send("update_time_to_live", TableName=name, TimeToLiveSpecification=TIME_TO_LIVE)
+                if len(self.created) % 3 == 1:
+                    self.kept.append(name)
+                else:
+                    self._send("delete_table", TableName=name)
+            except Exception as error:
+                self.failures.append(repr(error))
+
+    def _send(self, operation: str, **request: Any) -> None:
+        """The router's restart may cut off a response, and the SDK's retry then finds the change already made."""
+        try:
+            getattr(self._client, operation)(**request)
+        except ClientError as error:
+            if not error.response["ResponseMetadata"]["RetryAttempts"]:
+                raise
+
+    def stop(self) -> None:
+        self._stops.set()
+        self.join()
+
+    def check(self, data: Path) -> None:
+        """Check the tables and streams in the router, and in the catalog that the stopped nodes have stored."""
+        self.stop()
+        assert self.failures == []
+        assert len(self.created) > len(self.kept) > 1
+        for name in set(self.created) - set(self.kept):
+            self._client.get_waiter("table_not_exists").wait(TableName=name, WaiterConfig={"Delay": 1})
+        assert self._client.list_tables()["TableNames"] == [*self.kept, TABLE]
+        for name in self.kept:
+            ttl = self._client.describe_time_to_live(TableName=name)["TimeToLiveDescription"]
+            assert ttl["TimeToLiveStatus"] == "ENABLED"
+        run_in_process(data, "down")
+        stored = newest_catalog(data)
+        assert [table.name for table in stored.tables if table.name.startswith("changed")] == self.kept
+        assert [stream.table_name for stream in stored.streams] == self.created
+
+
 def check_level_of_first_version(client: Any, data: Path, items: list[Any]) -> None:
     """A node that is downgraded to the first version could not read the data that these requests write."""
     with pytest.raises(ClientError, match=r"TransactWriteItems cannot be used .* `trizone upgrade finish`"):
@@ -140,7 +199,7 @@ def test_cluster_of_an_earlier_version_is_upgraded_under_load(earlier: Path, tmp
     config.write_text(settings_text(nodes=3, routers=1, overrides=overrides, data_folders={}, first_port=first_port))
     port = read_settings(config).routers[0].http_port
     earlier_trizone(earlier, data, "up", "--detach", "--config", str(config))
-    load = None
+    load = changes = None
     try:
         client = client_of(f"http://127.0.0.1:{port}", retries=True)
         make_table(client, TABLE)
@@ -151,6 +210,9 @@ def test_cluster_of_an_earlier_version_is_upgraded_under_load(earlier: Path, tmp
         )
         load = Load(client)
         load.start()
+        if earlier.name == LATEST:
+            changes = TableChanges(client_of(f"http://127.0.0.1:{port}", retries=True))
+            changes.start()
         # Both versions at once: one node of three is new, then two.
         output = run_in_subprocess(data, "upgrade")
         assert "every process runs this version" in output
@@ -176,7 +238,9 @@ def test_cluster_of_an_earlier_version_is_upgraded_under_load(earlier: Path, tmp
         for key, number in load.written.items():
             item = client.get_item(TableName=TABLE, Key={"pk": {"S": key}}, ConsistentRead=True)["Item"]
             assert item["n"]["N"] == str(number)
+        if changes is not None:
+            changes.check(data)
     finally:
-        if load is not None:
-            load.stop()
+        for thread in filter(None, (load, changes)):
+            thread.stop()
         run_in_process(data, "down")

@@ -9,7 +9,7 @@ from wire import catalog_pb2 as pb
 
 # The kind of the job that replicates a member's writes.
 REPLICATION: Final = "replication"
-# The maximum number of members in all departure records together. The whole catalog is copied to every router.
+# The maximum number of members in all departure records together. Every change of the catalog carries them.
 DEPARTED_MEMBERS_MAX: Final = 1024
 
 
