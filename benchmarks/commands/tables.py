@@ -126,7 +126,7 @@ def run_large(nodes: int, partitions: int, parent: Path, stops: StopRequests) ->
     with temporary_cluster(parent, "os", stops, lambda _: None, nodes=nodes, partitions=partitions) as target:
         assert target.folder is not None, "a cluster of our own"
         start_s, cluster = now_s() - began_s, Cluster(target, stops)
-        status = [TRIZONE, "status", "--data", target.folder.path]
+        status = [str(TRIZONE), "status", "--data", str(target.folder.path)]
         status_s = statistics.median(run_timed(status, stops) for _ in range(STATUS_RUNS))
         began_s = now_s()
         cluster.create("measured")

@@ -64,10 +64,10 @@ def next_command(
 def trims_for_space(history: History, bytes_max: int) -> Iterator[log_pb2.StreamCommand]:
     """Yield trims that bring an oversized history below its limit, starting with the largest streams."""
     excess = history.size_bytes - history.outbox_bytes - int(bytes_max * TRIMMED_TO)
-    for stream in sorted(history.streams.values(), key=lambda stream: -stream.size_bytes):
-        if excess <= 0:
+    for stream in sorted(history.streams.values(), key=lambda stream: -stream.counted_bytes):
+        if excess <= 0 or not stream.counted_bytes:
             return
-        if stream.size_bytes and not stream.for_archive and not stream.stored.view.member_id:
+        if not stream.for_archive and not stream.stored.view.member_id:
             yield log_pb2.StreamCommand(stream_id=stream.stream_id, trim=stream.position_freeing(excess))
             excess -= stream.size_bytes
 

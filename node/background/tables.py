@@ -326,6 +326,11 @@ class TableDaemon:
         """The catalog version of the last non-routine change. Nodes and routers acknowledge such changes at once."""
         return self._notable[0]
 
+    def is_only_router(self, router_id: str) -> bool:
+        """Whether no other router is connected here or in any node's last report. Valid on the catalog's leader."""
+        reported = {router.router_id for report in self._book.reports.values() for router in report.body.routers}
+        return reported | {session.router_id for session in self._host.sessions} == {router_id}
+
     def served_version(self) -> int:
         """Return the lowest catalog version of any live node or router. Valid only on the catalog's leader."""
         return self._book.served_version(self._clock.monotonic())

@@ -184,7 +184,12 @@ def handle_catalog_command(
     _context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
     """Add a catalog command to the entry. The catalog validates it when the entry is applied."""
-    proposal.entry.catalog_commands.append(catalog_pb2.CatalogCommand.FromString(operation.item))
+    command = catalog_pb2.CatalogCommand.FromString(operation.item)
+    for change in (command.create_table, command.delete_table):
+        # The router's settings are from its start, and another router may have been added since.
+        if change.has_one_router and not session.is_only_router():
+            change.has_one_router = False
+    proposal.entry.catalog_commands.append(command)
     proposal.catalog_waiters.append((session, operation.id))
 
 

@@ -96,8 +96,9 @@ class PartitionState:
         self.history = History(store, generation.prefix, generation.lineage)
         self.history.batch_written(self._hybrid_time)
         restore_deferred_rows(self.history.deferring, store, group_id, self._index, is_deferrable)
-        for stream in self.history.streams.values():
-            self.history.count(stream)
+        for streams in self.history.deferring.values():
+            for stream in streams:
+                self.history.count(stream)
         hybrid_clock.observe(self._hybrid_time)
         self._delete_leftovers(generation)
         self._use_generation(generation, generation.load_stored())

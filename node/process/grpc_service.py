@@ -160,6 +160,7 @@ class NodeService:
         session.process_id = first.hello.process_id
         session.stream = first.hello.stream
         session.level = first.hello.level
+        session.is_only_router = partial(self._tables.is_only_router, session.router_id)
         yield data_pb2.NodeFrame(hello=node_hello, hybrid_time=self._host.hybrid_clock.reading())
         log.info("router_connected", router=session.router_id, az=first.hello.az)
         stream = direct.stream_of(frames)

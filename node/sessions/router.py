@@ -78,6 +78,8 @@ class RouterSession:
         self.catalog_version = 0
         # The catalog version in the frames before the current one, and in all frames.
         self._sent_version = self._pushed_version = 0
+        # On the catalog's leader: whether no node has reported another router.
+        self.is_only_router: Callable[[], bool] = lambda: False
         # The highest cluster level that the router supports (wire.levels).
         self.level = 0
         # The router's latest measurement of this stream.

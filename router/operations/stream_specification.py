@@ -17,15 +17,17 @@ from router.operations.index_updates import IN_USE
 from router.operations.tables import require_level
 from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
-from wire.levels import STREAMS_LEVEL
+from wire.levels import CATALOG_CHANGES_LEVEL, STREAMS_LEVEL
 
 
 def new_stream(services: Services, call: Call, table_name: str, view_type: str, consumer: str = "") -> pb.Stream:
     """Build a stream for a catalog command. Raises LimitExceededException, or ValidationException during an upgrade."""
     require_level(services, call, STREAMS_LEVEL, "Streams")
-    if len(services.copy.streams) >= limits.STREAMS_MAX:
+    is_upgraded = services.copy.level >= CATALOG_CHANGES_LEVEL
+    streams_max = limits.STREAMS_MAX if is_upgraded else limits.STREAMS_MAX_BEFORE_UPGRADE
+    if len(services.copy.streams) >= streams_max:
         raise limit_exceeded(
-            f"Subscriber limit exceeded: There is a limit of {limits.STREAMS_MAX} streams, including disabled "
+            f"Subscriber limit exceeded: There is a limit of {streams_max} streams, including disabled "
             "streams whose retention period has not expired"
         )
     # The creation time is the stream's label, so it must be later than earlier streams' despite clock skew.

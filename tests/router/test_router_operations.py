@@ -693,6 +693,17 @@ def test_create_table_responds_only_after_the_router_sees_the_table_as_active(be
     assert again.response["Table"] == {**description, "TableStatus": "ACTIVE", "WarmThroughput": warm}
 
 
+@pytest.mark.parametrize(("level", "limit"), [(LEVEL, 50_000), (12, 5000)])
+def test_the_limit_of_streams_is_lower_until_an_upgrade_is_finished(bench: Bench, level: int, limit: int) -> None:
+    request = CREATE | {"StreamSpecification": {"StreamEnabled": True, "StreamViewType": "KEYS_ONLY"}}
+    bench.copy.level = level
+    bench.copy.streams.update(dict.fromkeys(map(str, range(limit - 1))))
+    assert bench.call("CreateTable", request).responses == []
+    bench.copy.streams["last"] = None
+    code, message = bench.call("CreateTable", request).error
+    assert (code, f"limit of {limit} streams" in message) == ("LimitExceededException", True)
+
+
 def test_create_table_response_shows_warm_throughput_status_as_updating(bench: Bench) -> None:
     call = bench.call("CreateTable", CREATE | {"WarmThroughput": {"ReadUnitsPerSecond": 13000}})
     accept_create(bench)

@@ -5,13 +5,17 @@ from __future__ import annotations
 from copy import copy
 
 import pytest
-from scripted_cluster import kill
+from scripted_cluster import ScriptedCluster, kill
 from table_builder import table_definition
 
+from node.machine.entries import LOG_ENTRY_VERSION
 from node.storage import keyspace
+from node.storage.identity import has_format_of
 from simulation.cluster.router import REGION
 from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2 as pb
+from wire import log_pb2
+from wire.levels import CATALOG_CHANGES_LEVEL
 
 pytestmark = [pytest.mark.simulation, pytest.mark.fast]
 
@@ -46,6 +50,11 @@ def with_lost_table(records):
     lost.version += 1
     lost.tables.add(table_id=999, name="Lost", region=REGION, state=pb.TABLE_ACTIVE, partition_key={"type": pb.KEY_S})
     return lost
+
+
+def stored_records(state):
+    pairs = state.scan(keyspace.CATALOG, keyspace.after(keyspace.CATALOG))
+    return [pb.Catalog.FromString(value) for _, value in pairs]
 
 
 def test_a_router_and_nodes_that_were_away_catch_up(cluster):
@@ -98,11 +107,57 @@ def test_a_table_is_stored_apart_from_the_others_and_survives_a_restart(cluster)
     cluster.settle()
     before = cluster.newest_catalog()
     state = cluster.machines[cluster.leaders()[CATALOG_PARTITION]].process.host.replicas[CATALOG_PARTITION].state
-    stored = [
-        pb.Catalog.FromString(value) for _, value in state.scan(keyspace.CATALOG, keyspace.after(keyspace.CATALOG))
-    ]
+    stored = stored_records(state)
     assert [(len(one.tables), len(one.streams)) for one in stored] == [(0, 0), (1, 0), (0, 1), (0, 1)]
     for machine in cluster.machines.values():
         machine.crash(power_loss=False)
     cluster.settle()
     assert (cluster.newest_catalog().tables, cluster.newest_catalog().streams) == (before.tables, before.streams)
+
+
+def claim_to_be_alone(cluster, router_id):
+    """Give a router the state of one that was started without any other."""
+    object.__setattr__(router(cluster, router_id).cluster.services, "is_lone_test_router", True)
+
+
+def test_a_router_that_started_alone_takes_the_usual_steps_once_there_is_another(cluster):
+    claim_to_be_alone(cluster, "r2")
+    cluster.create_table("Plain")
+    cluster.request("DeleteTable", TableName="Plain")
+    assert not cluster.newest_catalog().retired_ids
+    assert cluster.newest_catalog().cleanups == 0
+
+
+def test_the_only_router_replaces_a_table_in_two_commits_and_its_rows_are_dropped_later(cluster):
+    cluster.routers["r1"].is_kept_down = True
+    cluster.routers["r1"].crash()
+    claim_to_be_alone(cluster, "r2")
+    cluster.run_for(5.0)
+    cluster.request("CreateTable", **table_definition("Plain", "k"))
+    cluster.request("PutItem", TableName="Plain", Item={"k": {"S": "old"}})
+    before = cluster.newest_catalog()
+    cluster.request("DeleteTable", TableName="Plain")
+    cluster.request("CreateTable", **table_definition("Plain", "k"))
+    after = cluster.newest_catalog()
+    assert after.version - after.cleanups == before.version - before.cleanups + 2
+    assert cluster.request("Scan", TableName="Plain", ConsistentRead=True)["Items"] == []
+    cluster.poll_until(lambda: cluster.newest_catalog().cleanups == 1)
+
+
+def test_the_storage_format_is_raised_in_the_batch_that_first_stores_tables_apart():
+    cluster = ScriptedCluster()
+    cluster.founding.level = CATALOG_CHANGES_LEVEL - 1
+    try:
+        cluster.start()
+        cluster.poll_until(cluster.newest_catalog)
+        create(cluster, "Old")
+        machine = cluster.machines[cluster.leaders()[CATALOG_PARTITION]]
+        replica = machine.process.host.replicas[CATALOG_PARTITION]
+        assert len(stored_records(replica.state)) == 1
+        entry = log_pb2.LogEntry(version=LOG_ENTRY_VERSION)
+        entry.catalog_commands.add(set_level={"level": CATALOG_CHANGES_LEVEL})
+        replica.state.apply(replica.state.applied_index + 1, entry.SerializeToString())
+        replica.state.write_batch_now()
+        assert (len(stored_records(replica.state)), has_format_of(machine.store, CATALOG_CHANGES_LEVEL)) == (3, True)
+    finally:
+        cluster.end()

@@ -88,6 +88,7 @@ class StreamIndex:
 
 
 def _info(stream: pb.Stream) -> StreamInfo:
+    label = stream_label(stream.created_at_ms)
     return StreamInfo(
         stream_id=stream.stream_id,
         table_id=stream.table_id,
@@ -98,6 +99,6 @@ def _info(stream: pb.Stream) -> StreamInfo:
         created_at_ms=stream.created_at_ms,
         state=stream.state,
         consumer=stream.consumer,
-        label=stream_label(stream.created_at_ms),
-        arn=arn_of(stream),
+        label=label,
+        arn=stream_arn(stream.region, stream.table_name, label),
     )

@@ -6,6 +6,7 @@ finished a shard always finds its children. Shards are sorted by ID, which puts 
 
 from __future__ import annotations
 
+import heapq
 from operator import itemgetter
 from typing import Any
 
@@ -28,10 +29,15 @@ def list_streams(services: Services, call: Call, request: dict[str, Any]) -> Non
     if not call.catalog_confirmed:
         raise NeedsCatalog
     name = request.get("TableName")
+    after, known = request.get("ExclusiveStartStreamArn") or "", services.copy.streams
+    listed = (
+        arn
+        for arn, stream in known.items()
+        if arn > after and stream.region == call.region and not stream.consumer and name in (None, stream.table_name)
+    )
     streams = [
-        {"StreamArn": stream.arn, "TableName": stream.table_name, "StreamLabel": stream.label}
-        for stream in services.copy.streams.values()
-        if stream.region == call.region and not stream.consumer and name in (None, stream.table_name)
+        {"StreamArn": arn, "TableName": known[arn].table_name, "StreamLabel": known[arn].label}
+        for arn in heapq.nsmallest(STREAM_LIST_MAX + 1, listed)
     ]
     call.succeed(orjson.dumps(_page(request, "Streams", "StreamArn", streams)))
 
