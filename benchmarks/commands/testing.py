@@ -1,4 +1,4 @@
-"""Measure what Trizone, moto's server and DynamoDB Local cost a test suite.
+"""Measure what Trizone, moto and DynamoDB Local cost a test suite.
 
 Measures the time to the first response, the fixture of each test, memory, and a whole suite (benchmarks/suite). With
 --base, it also compares start-up times with another commit. Invariant: a suite that fails yields no figure.
@@ -79,6 +79,17 @@ class DynamoDbLocalInMemory(DynamoDbLocal):
         return ["-inMemory"]
 
 
+class InProcessMoto(Moto):
+    """moto's `mock_aws`, which runs in pytest's process. It has no server to start."""
+
+    name = "moto-in-process"
+    title = "moto in process"
+
+    def install(self, cache: Cache) -> None:
+        super().install(cache)
+        (self.packages,) = self._python.parents[1].glob("lib/*/site-packages")
+
+
 @contextmanager
 def serving(server: Server, parent: Path) -> Iterator[float]:
     """Runs the server, and yields the seconds from its command to its first successful ListTables."""
@@ -115,7 +126,10 @@ def run_suite(tool: Server, parent: Path, selection: Sequence[str] = ()) -> dict
     command = [sys.executable, "-P", "-m", "pytest", "-qx", str(SUITE), f"--tool={tool.name}", f"--figures={path}"]
     environment = {name: value for name, value in os.environ.items() if not name.startswith("AWS_")}
     environment |= {"AWS_ACCESS_KEY_ID": "local", "AWS_SECRET_ACCESS_KEY": "local", "AWS_DEFAULT_REGION": "eu-west-1"}
-    is_started_by_pytest = isinstance(tool, Temporary)
+    environment["AWS_EC2_METADATA_DISABLED"] = "true"
+    is_started_by_pytest = isinstance(tool, Temporary | InProcessMoto)
+    if isinstance(tool, InProcessMoto):
+        command.append(f"--moto-packages={tool.packages}")
     began = SystemClock.monotonic()
     with ExitStack() as stack:
         if not is_started_by_pytest:
@@ -124,13 +138,14 @@ def run_suite(tool: Server, parent: Path, selection: Sequence[str] = ()) -> dict
         run_timed([*command, *selection], tool.stops, environment)
         figures = json.loads(path.read_text())
         memory = figures["children_mb"] if is_started_by_pytest else memory_mb(tool)
-    return {FIXTURE: figures["fixture_ms"], MEMORY: memory, WALL: SystemClock.monotonic() - began}
+    times = {FIXTURE: figures["fixture_ms"], WALL: SystemClock.monotonic() - began}
+    return times if isinstance(tool, InProcessMoto) else times | {MEMORY: memory}
 
 
 def installed_peers(cache: Cache, stops: StopRequests) -> list[Server]:
     peers: list[Server] = []
     with cache.lock():
-        for peer in (Moto(stops, echo), DynamoDbLocalInMemory(stops, echo)):
+        for peer in (Moto(stops, echo), InProcessMoto(stops, echo), DynamoDbLocalInMemory(stops, echo)):
             try:
                 peer.install(cache)
             except CommandError as error:
@@ -147,6 +162,8 @@ def measure(tools: Sequence[Server], versions: Mapping[str, Up], parent: Path, r
     for number in range(rounds):
         echo(f"round {number + 1} of {rounds}")
         for tool in tools:
+            if isinstance(tool, InProcessMoto):
+                continue
             with serving(tool, parent) as seconds:
                 samples[FIRST_RESPONSE][tool.title].append(seconds)
                 samples[IDLE_MEMORY][tool.title].append(memory_mb(tool))

@@ -5,10 +5,12 @@ from __future__ import annotations
 import json
 import os
 import statistics
+import sys
 import urllib.request
 from collections import Counter
 from collections.abc import Iterator
 from functools import cache
+from importlib import import_module
 from pathlib import Path
 from typing import Any
 
@@ -37,13 +39,17 @@ INDEXED_TABLE = TABLE | {
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--tool", choices=("trizone", "moto", "dynamodb-local"))
+    parser.addoption("--tool", choices=("trizone", "moto", "moto-in-process", "dynamodb-local"))
+    parser.addoption("--moto-packages", help="the directory from which to import moto for moto-in-process")
     parser.addoption("--own-tables", action="store_true", help="each test creates and deletes a table with an index")
     parser.addoption("--figures", type=Path, help="the JSON file that receives the measurements")
 
 
 def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(Measurements(config.getoption("figures")))
+    if packages := config.getoption("moto_packages"):
+        # boto3 is already imported, so all tools are measured with the same version of it.
+        sys.path.insert(0, packages)
 
 
 @cache
@@ -52,10 +58,18 @@ def client() -> Any:
 
 
 @pytest.fixture
+def mocked_aws() -> Iterator[None]:
+    with import_module("moto").mock_aws():
+        yield
+
+
+@pytest.fixture
 def empty_table(request: pytest.FixtureRequest) -> Iterator[None]:
     tool, has_own_table = request.config.getoption("tool"), request.config.getoption("own_tables")
     if tool == "trizone":
         request.getfixturevalue("trizone_cluster")
+    elif tool == "moto-in-process":
+        request.getfixturevalue("mocked_aws")
     if has_own_table or tool != "trizone":
         client().create_table(**INDEXED_TABLE if has_own_table else TABLE)
     yield

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sysconfig
 from pathlib import Path
 
 import pytest
@@ -34,6 +35,15 @@ def test_benchmark_measures_test_suite_duration_and_cluster_memory(tmp_path: Pat
     assert 0 < figures[FIXTURE] / 1000 < figures[WALL]
     # Four servers need more than this, so they were found.
     assert figures[MEMORY] > 50
+
+
+@pytest.mark.rotating("benchmarks", separate=True)
+@pytest.mark.cluster
+def test_suite_runs_on_moto_in_process_without_a_server(tmp_path: Path) -> None:
+    with StopRequests() as stops:
+        moto = testing.InProcessMoto(stops, print)
+        moto.packages = Path(sysconfig.get_path("purelib"))
+        assert testing.run_suite(moto, tmp_path, ["-k", "1000"]).keys() == {FIXTURE, WALL}
 
 
 @pytest.mark.rotating("benchmarks", separate=True)
