@@ -2,8 +2,8 @@
 
 node.process.wiring wraps the handlers and calls with these functions, so the wrapped code does not depend on them.
 
-Invariant: every frame passes through a shaped pipe, so no traffic bypasses a cut. Management calls such as status and
-faults are not shaped, like a machine's out-of-band console.
+Invariant: every frame passes through a shaped pipe unless that pipe is clear, so no traffic bypasses a cut. Management
+calls such as status and faults are not shaped, like a machine's out-of-band console.
 """
 
 from __future__ import annotations
@@ -18,11 +18,12 @@ import grpc
 import grpc.aio
 
 from node.faults.plan import FaultPlan, LinkEnd, matches
-from replication.transport.shaped import LinkBroken, ShapedCall, ShapedPipe, TwoWayShapedCall, feed
+from replication.transport.shaped import LinkBroken, ShapedCall, ShapedPipe, TwoWayShapedCall, bypass_of, feed
 from replication.transport.shaping import NO_EFFECTS, Direction
 from runtime.clock import Clock
 from runtime.logs import get_logger
 from wire import faults_pb2, replication_pb2, services
+from wire.http2 import direct
 from wire.http2.client import rpc_error
 
 log = get_logger()
@@ -87,7 +88,7 @@ class FaultyLinks:
                 await incoming.put(first, first.ByteSize())
                 feeder = asyncio.ensure_future(feed(frames, incoming))
                 try:
-                    async for response in handler(_drain(incoming, first.hello.node_id), context):
+                    async for response in handler(_ShapedFrames(frames, first.hello.node_id, incoming), context):
                         yield response
                 finally:
                     await _end(feeder)
@@ -120,7 +121,8 @@ class FaultyLinks:
             ):
                 await incoming.put(first, first.ByteSize())
                 feeder = asyncio.ensure_future(feed(frames, incoming))
-                pump = asyncio.ensure_future(feed(handler(_drain(incoming, name), context), outgoing))
+                shaped = _ShapedFrames(frames, name, incoming, outgoing)
+                pump = asyncio.ensure_future(feed(handler(shaped, context), outgoing))
                 try:
                     async for response in _drain(outgoing, name):
                         yield response
@@ -164,6 +166,33 @@ class FaultyLinks:
                 await context.abort(grpc.StatusCode.UNAVAILABLE, str(error))
 
         return shaped
+
+
+class _ShapedFrames(direct.WrappedFrames):
+    """The frames that leave `incoming`, which is fed from `source`. The responses pass through `outgoing`."""
+
+    def __init__(
+        self, source: AsyncIterator[Any], name: str, incoming: ShapedPipe[Any], outgoing: ShapedPipe[Any] | None = None
+    ) -> None:
+        self._source = source
+        self._incoming = incoming
+        self._outgoing = outgoing
+        self._frames = _drain(incoming, name)
+
+    def __aiter__(self) -> AsyncIterator[Any]:
+        return self._frames
+
+    async def __anext__(self) -> Any:
+        return await anext(self._frames)
+
+    def sender(self) -> direct.Sender | None:
+        return None if self._outgoing is None else bypass_of(self._source, self._outgoing)
+
+    async def for_each(self, handle: Callable[[Any], None]) -> None:
+        if (inbox := direct.inbox_of(self._source)) is not None:
+            inbox.bypass_reader(self._incoming.is_clear, handle, self._incoming.fail)
+        async for frame in self._frames:
+            handle(frame)
 
 
 async def _drain(pipe: ShapedPipe[Any], name: str) -> AsyncIterator[Any]:

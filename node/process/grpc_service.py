@@ -38,7 +38,6 @@ from topology.placement.assignment import CATALOG_PARTITION
 from topology.placement.nodes import layout_of
 from wire import catalog_pb2, data_pb2, log_pb2, services
 from wire.http2 import direct
-from wire.http2.stream import Stream
 from wire.http2.unary import UnaryChannel
 from wire.levels import (
     DISK_WAITS_LEVEL,
@@ -195,7 +194,7 @@ class NodeService:
         self._host.metrics.router_frames_out.inc()
         return True
 
-    def _send_now(self, session: RouterSession, stream: Stream) -> bool:
+    def _send_now(self, session: RouterSession, stream: direct.Sender) -> bool:
         if not stream.can_send:
             return False
         frame = session.take_frame()

@@ -24,7 +24,6 @@ from runtime.pacing import Pacer
 from wire import replication_pb2, services
 from wire.http2 import direct
 from wire.http2.client import TLS_ERROR
-from wire.http2.stream import Stream
 from wire.levels import LEVEL, join_refusal
 from wire.tls import Certificates
 
@@ -111,7 +110,7 @@ class PeerLink:
         self._overflowed = False
         self._wake = asyncio.Event()
         # Set while frames can be sent directly, bypassing the writer task (wire.http2.direct).
-        self._direct: Stream | None = None
+        self._direct: direct.Sender | None = None
         self._is_flush_due = False
         self._call_soon = asyncio.get_running_loop().call_soon
 

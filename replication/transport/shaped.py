@@ -3,7 +3,7 @@
 It is used only when fault injection is enabled.
 
 Invariants: a pipe holds a bounded number of bytes and then blocks its writer, like a full socket. A change of the rules
-wakes a waiting reader.
+wakes a waiting reader. A frame bypasses a pipe only if no rule affects it and all earlier frames have been handled.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from typing import Any
 import grpc.aio
 
 from replication.transport.shaping import LinkEffects, Shaper
+from wire.http2 import direct
 
 # The writer waits once this many bytes are in flight in one direction of a stream.
 PIPE_BYTES_MAX = 16 * 1024 * 1024
@@ -33,35 +34,54 @@ class ShapedPipe[Frame]:
         self._monotonic = monotonic
         self._sample = sample
         self._shaper: Shaper[Frame] = Shaper(monotonic(), effects)
-        self._changed = asyncio.Event()
+        # Pending only while the reader is waiting and nothing has changed.
+        self._changed: asyncio.Future[None] | None = None
+        self._blocked_writers = 0
         self._has_capacity = asyncio.Event()
         self._has_capacity.set()
         self._ended = False
-        self._reset = False
+        self._error: Exception | None = None
         self._closed = False
+
+    def is_clear(self) -> bool:
+        """Whether a frame may bypass the pipe now."""
+        is_reader_idle = self._changed is not None and not self._changed.done()
+        return is_reader_idle and self._shaper.is_clear and not (self._blocked_writers or self._closed)
+
+    def _wake_reader(self) -> None:
+        if self._changed is not None and not self._changed.done():
+            self._changed.set_result(None)
 
     def change(self, effects: LinkEffects) -> None:
         self._shaper.change(self._monotonic(), effects)
-        self._changed.set()
+        self._wake_reader()
 
     def reset(self) -> None:
-        self._reset = True
-        self._changed.set()
+        self.fail(LinkBroken("reset by a fault rule"))
+
+    def fail(self, error: Exception) -> None:
+        """Raise `error` in the reader."""
+        self._error = self._error or error
+        self._wake_reader()
 
     async def put(self, frame: Frame, size: int) -> None:
         """Add a frame, waiting while the pipe is full. Raises LinkBroken if the reader has closed the pipe."""
-        await self._has_capacity.wait()
+        self._blocked_writers += 1
+        try:
+            await self._has_capacity.wait()
+        finally:
+            self._blocked_writers -= 1
         if self._closed:
             raise LinkBroken("the stream has ended")
         self._shaper.push(frame, size, self._monotonic(), self._sample)
         if self._shaper.queued_bytes > PIPE_BYTES_MAX:
             self._has_capacity.clear()
-        self._changed.set()
+        self._wake_reader()
 
     def end(self) -> None:
         """End the stream. The reader sees the end after the last frame, and not while the link is cut."""
         self._ended = True
-        self._changed.set()
+        self._wake_reader()
 
     def close(self) -> None:
         """Note that the reader has stopped, and release any writer that is waiting for capacity."""
@@ -73,8 +93,8 @@ class ShapedPipe[Frame]:
         shaper = self._shaper
         while True:
             now = self._monotonic()
-            if self._reset:
-                raise LinkBroken("reset by a fault rule")
+            if self._error is not None:
+                raise self._error
             if shaper.breaks_at <= now:
                 raise LinkBroken("keepalive timed out because of a fault rule")
             frame = shaper.pop(now)
@@ -84,13 +104,13 @@ class ShapedPipe[Frame]:
                 return frame
             if self._ended and not len(shaper) and not shaper.is_cut:
                 return None
-            self._changed.clear()
             await self._until_changed(shaper.next_at() - now)
 
     async def _until_changed(self, at_most_s: float) -> None:
+        self._changed = asyncio.get_running_loop().create_future()
         try:
             async with asyncio.timeout(None if at_most_s == math.inf else at_most_s):
-                await self._changed.wait()
+                await self._changed
         except TimeoutError:
             return
 
@@ -104,7 +124,27 @@ async def feed(frames: AsyncIterator[Any], pipe: ShapedPipe[Any]) -> None:
         pipe.end()
 
 
-class ShapedCall:
+class Bypass:
+    """Sends frames directly on a stream while the pipe in front of it is clear."""
+
+    def __init__(self, stream: direct.Sender, pipe: ShapedPipe[Any]) -> None:
+        self._stream = stream
+        self._pipe = pipe
+
+    @property
+    def can_send(self) -> bool:
+        return self._pipe.is_clear() and self._stream.can_send
+
+    def send(self, message: bytes) -> None:
+        self._stream.send(message)
+
+
+def bypass_of(end: object, pipe: ShapedPipe[Any]) -> Bypass | None:
+    stream = direct.stream_of(end)
+    return None if stream is None else Bypass(stream, pipe)
+
+
+class ShapedCall(direct.WrappedEnd):
     """Wraps the dialing side of a gRPC call, so that the frames it writes pass through a shaped pipe."""
 
     def __init__(self, call: Any, pipe: ShapedPipe[Any], closed: Callable[[], None]) -> None:
@@ -113,6 +153,9 @@ class ShapedCall:
         self._closed = closed
         self._broken: LinkBroken | None = None
         self._pump = asyncio.ensure_future(self._send())
+
+    def sender(self) -> direct.Sender | None:
+        return bypass_of(self._call, self._pipe)
 
     async def _send(self) -> None:
         try:

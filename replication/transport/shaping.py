@@ -71,6 +71,11 @@ class Shaper[Frame]:
         """Whether the link blocks everything, including the end of the stream."""
         return self._effects.cut
 
+    @property
+    def is_clear(self) -> bool:
+        """Whether a new frame would pass at once."""
+        return not self._queue and self._effects == NO_EFFECTS
+
     def change(self, now: float, effects: LinkEffects) -> None:
         """Apply `effects` from `now` on. A healed link releases all queued frames at once."""
         if not effects.cut:

@@ -26,7 +26,8 @@ from node.storage.recent_loads import RecentLoads
 from replication.messages import Kind, Message
 from replication.ports import Family, Miss, NotCached
 from replication.transport.grpc import PeerLink, PeerService
-from replication.transport.shaping import KEEPALIVE_S
+from replication.transport.shaped import PIPE_BYTES_MAX, ShapedPipe
+from replication.transport.shaping import KEEPALIVE_S, NO_EFFECTS, LinkEffects
 from runtime.fault_token import MissingFaultToken, read_token
 from runtime.pacing import Pacer
 from runtime.pauses import stall_thread
@@ -106,7 +107,8 @@ class Pair:
 
 
 @asynccontextmanager
-async def pair() -> AsyncIterator[Pair]:
+async def pair(*, is_direct: bool = False) -> AsyncIterator[Pair]:
+    """With `is_direct`, frames may take the direct path (wire.http2.direct), as in a node without pacing."""
     n1, n2 = (FaultInjector(name, MemoryStore(), random.Random(7)) for name in ("n1", "n2"))
     n1_recorder, n2_recorder = HostRecorder(), HostRecorder()
     service = PeerService(
@@ -121,7 +123,7 @@ async def pair() -> AsyncIterator[Pair]:
     async def report(request: data_pb2.NodeReport, _context: Any) -> data_pb2.NodeReportReply:
         return data_pb2.NodeReportReply(accepted=True)
 
-    server = grpc.aio.server(options=SERVER_OPTIONS)
+    server: Any = PipeServer() if is_direct else grpc.aio.server(options=SERVER_OPTIONS)
     handlers = [
         services.stream_handler(
             services.PEER_PIPE, replication_pb2.PeerFrame.FromString, n2.links.accept_peers(service.pipe)
@@ -142,7 +144,7 @@ async def pair() -> AsyncIterator[Pair]:
     server.add_generic_rpc_handlers(tuple(handlers))
     address = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
     await server.start()
-    pacer = Pacer(200)
+    pacer = Pacer(0 if is_direct else 200)
     link = PeerLink(
         node_id="n1",
         cluster_id="c",
@@ -168,10 +170,68 @@ async def pair() -> AsyncIterator[Pair]:
         pacer.close()
 
 
-@pytest.mark.parametrize("side", ["sender", "receiver"])
-def test_messages_keep_their_order_under_latency_and_loss(side: str) -> None:
+def test_frames_bypass_the_pipes_only_while_no_rule_affects_them(monkeypatch: pytest.MonkeyPatch) -> None:
+    queued, put = [], ShapedPipe.put
+
+    async def counted_put(pipe: ShapedPipe[Any], frame: Any, size: int) -> None:
+        queued.append(frame)
+        await put(pipe, frame, size)
+
+    async def queued_copies_of_a_message(nodes: Pair) -> int:
+        queued.clear()
+        nodes.send()
+        await nodes.n2_recorder.until(lambda: len(nodes.n2_recorder.indexes) == nodes.sent)
+        return len(queued)
+
     async def scenario() -> None:
-        async with pair() as nodes:
+        async with pair(is_direct=True) as nodes:
+            assert await queued_copies_of_a_message(nodes) == 0
+            for injector, peer in ((nodes.n1, "n2"), (nodes.n2, "n1")):
+                injector.set([link_rule(for_s=60, peer=peer, latency_ms=1)], keep=False)
+                assert await queued_copies_of_a_message(nodes) == 1
+                injector.clear()
+                assert await queued_copies_of_a_message(nodes) == 0
+
+    monkeypatch.setattr(ShapedPipe, "put", counted_put)
+    run(scenario)
+
+
+def test_pipe_is_not_clear_until_a_blocked_writer_has_added_its_frame() -> None:
+    async def scenario() -> None:
+        pipe, read = ShapedPipe[str](LinkEffects(cut=True), time.monotonic, random.random), []
+        await pipe.put("large", PIPE_BYTES_MAX + 1)
+
+        async def read_two() -> None:
+            pipe.change(NO_EFFECTS)
+            # This runs after the reader has emptied the pipe, and before the writer resumes.
+            asyncio.get_running_loop().call_soon(lambda: read.append(pipe.is_clear()))
+            for _ in range(2):
+                read.append(await pipe.get())
+
+        await asyncio.gather(pipe.put("blocked", 1), read_two())
+        assert read == ["large", False, "blocked"]
+
+    run(scenario)
+
+
+def test_error_in_handling_a_frame_that_bypassed_the_pipe_ends_the_stream() -> None:
+    def fail(*_: object) -> None:
+        raise ValueError("bug")
+
+    async def scenario() -> None:
+        async with pair(is_direct=True) as nodes:
+            vars(nodes.n2_recorder)["message_arrived"] = fail
+            nodes.send()
+            await nodes.n2_recorder.until(lambda: nodes.n2_recorder.events == ["broken bug", "lost n1"])
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("is_direct", [False, True])
+@pytest.mark.parametrize("side", ["sender", "receiver"])
+def test_messages_keep_their_order_under_latency_and_loss(side: str, *, is_direct: bool) -> None:
+    async def scenario() -> None:
+        async with pair(is_direct=is_direct) as nodes:
             nodes.send(100)
             rule = link_rule(
                 for_s=5, peer="n1" if side == "receiver" else "n2", latency_ms=100, jitter_ms=50, loss_percent=5

@@ -59,6 +59,25 @@ class Inbox:
         self.stream.mark_read(PREFIX_BYTES + len(message))
         return self._decode(message)
 
+    def bypass_reader(
+        self, is_allowed: Callable[[], bool], handle: Callable[[Any], None], fail: Callable[[Exception], None]
+    ) -> None:
+        """Pass a message to `handle` instead of queueing it, if the reader is waiting for one and `is_allowed`.
+
+        The exceptions of `handle` are passed to `fail`.
+        """
+
+        def arrived(message: bytes) -> None:
+            if self._waiter is None or not is_allowed():
+                self._arrived(message)
+                return
+            try:
+                handle(self._decode(message))
+            except Exception as error:
+                fail(error)
+
+        self.stream.arrived = arrived
+
     async def for_each(self, handle: Callable[[Any], None]) -> None:
         """Call `handle` for each message as soon as it arrives, until the stream ends. Its exceptions propagate."""
         while self._messages:
