@@ -31,6 +31,7 @@ from services.interception.holdback import Holdback
 from services.interception.injector import Injector
 from services.interception.log import RequestLog
 from services.interception.rules import error_rate_rules
+from services.jobs.barrier import BehindBarrier
 from services.jobs.feature import RestHandler
 from topology.base.addresses import join_address
 from topology.settings.cluster import ClusterSettings, RouterSettings
@@ -99,7 +100,11 @@ class PortBuilder:
             warnings = core.authorizer.warnings
             gate = Gate(self.access, clock, is_tls=is_tls, link=name, recording_of=recordings.find, warnings=warnings)
         rate_limit = RateLimit(link.requests_per_s, clock.monotonic) if link and link.requests_per_s else None
-        operations = self.request_log or reject_remote_regions(core.operations, settings.regions)
+        operations = (
+            reject_remote_regions(core.operations, settings.regions)
+            if self.request_log is None
+            else BehindBarrier(core.cluster.barrier, self.request_log)
+        )
         http = HttpServer(
             operations=operations,
             counts=counts,

@@ -27,7 +27,7 @@ from services.triggers.specs import KINESIS, MAPPING
 from services.triggers.window_states import WindowStates
 from topology.base import job_kinds as kinds
 from topology.catalog.global_tables import REPLICATION, others_of, own_member
-from topology.catalog.reset import is_needed
+from topology.catalog.reset import RETIRED_IDS_MAX, is_needed
 from topology.catalog.tables import SYSTEM_REGION, TableInfo
 from wire import catalog_pb2 as pb
 from wire.levels import EMPTYING_LEVEL, is_command_allowed, needs_finished_upgrade
@@ -79,6 +79,20 @@ async def reset(cluster: Cluster, request: ResetRequest, authorize: Callable[[],
     await _close_witnesses(cluster, tables)
     await _wait_until_settled(cluster, tables)
     return tables
+
+
+def is_predictable(cluster: Cluster, request: ResetRequest) -> bool:
+    """Whether the reset will wait for no job and empty all kept tables, given that an earlier reset emptied them."""
+    tables = cluster.copy.tables
+    kept = [table for table in user_tables(cluster) if request.kept.get(table.table_id) == table.revision]
+    ids = len(cluster.copy.catalog.retired_ids) + sum(1 + len(table.indexes) for table in user_tables(cluster))
+    return (
+        request.has_one_router
+        and tables.find(SYSTEM_REGION, TABLE) is None
+        and len(kept) == len(request.kept)
+        and all(table.is_active and table.encryption in (pb.NOT_ENCRYPTED, pb.ENCRYPTED) for table in kept)
+        and ids < RETIRED_IDS_MAX
+    )
 
 
 def user_tables(cluster: Cluster) -> list[TableInfo]:

@@ -1,6 +1,7 @@
 """The methods of the control API (docs/testing/control_api.md). Requests are validated against their annotations.
 
-Invariant: when a method returns, its fault has taken effect, or has ended, on every process.
+Invariant: when a method returns, its fault has taken effect, or has ended, on every process. No other method runs
+until a reset has ended.
 """
 
 from __future__ import annotations
@@ -75,6 +76,9 @@ class Controller:
         self._resetter = Resetter(folder)
         self._logs = RequestLogs(folder)
         self._reset_cursor: Cursor = {}
+        self._is_resetting = False
+        # Why the last reset failed after it had returned.
+        self.reset_error: CommandError | None = None
         self._captures = Captures(clusters, self.settle)
         self._loaded: Seed | None = None
         self._first_seed = remembered_source(folder)
@@ -168,12 +172,27 @@ class Controller:
             remember_seed(self._folder, replace(source, variables=loaded.variables) if loaded else source)
             self._remembered = source
         self._loaded = layered
-        self._resetter.restore(layered, [cluster.settings for cluster in self._clusters.values()], region)
+        settings, self.reset_error = [cluster.settings for cluster in self._clusters.values()], None
+        may_overlap = self._is_owned and len(self._reset_cursor) == 1
+        position = self._resetter.restore(layered, settings, region, may_overlap=may_overlap)
+        self._is_resetting = position is not None
         self._regions.forget()
         for cluster in self._clusters.values():
             cluster.throttles.forget()
-        self._reset_cursor = self._logs.read(self._reset_cursor, last=0)["cursor"]
+        if position is None:
+            self._reset_cursor = self._logs.read(self._reset_cursor, last=0)["cursor"]
+        else:
+            self._reset_cursor = dict.fromkeys(self._reset_cursor, position)
         return seeds.report(loaded or Seed(), uploads)
+
+    def finish_reset(self) -> None:
+        """Wait for a reset that has returned early. Call this after responding to each method."""
+        if self._is_resetting:
+            self._is_resetting = False
+            try:
+                self._resetter.finish()
+            except CommandError as error:
+                self.reset_error = error
 
     def requests(self, *, after: dict[str, LogPosition] | None = None, last: NonNegativeInt | None = None) -> Json:
         """The requests that the routers have logged after a cursor, by default since the last reset."""

@@ -75,6 +75,8 @@ def execute(controller: Controller, method: str, arguments: Json) -> Reply:
             orjson.dumps(arguments[name])
         except orjson.JSONEncodeError as error:
             return failure(HTTPStatus.BAD_REQUEST, f"wrong arguments for {method}: {name}: {str(error).lower()}")
+    if controller.reset_error is not None and method != "reset":
+        return reply_to(controller.reset_error)
     try:
         controller.reload()
         return HTTPStatus.OK, _checked(method)(controller, **arguments) or {}
@@ -119,6 +121,7 @@ def _run(controller: Controller, listener: socket.socket, login: Login, stops: S
             # A router that has just been restarted must hold the next write too.
             controller.poll()
             reply.set_result(result)
+            controller.finish_reset()
 
 
 def serve(

@@ -56,6 +56,8 @@ class _Cluster:
         self._probe: FrequentProbe | None = None
         # The tables of the last seed, with the revisions at which the next reset can empty them.
         self.kept: list[Json] = []
+        # Whether a reset has emptied all of `kept`. It deletes some kinds of tables instead.
+        self.is_emptiable = True
 
     def close(self) -> None:
         for connection in (self._api, self._probe):
@@ -77,11 +79,15 @@ class _Cluster:
         kept, self.kept = self.kept, []
         # The routers of older versions refuse `kept`.
         response = self._post("reset", request | {"kept": kept} if kept else request)
-        self.kept = response.get("emptied", [])
+        self.kept, self.is_emptiable = response.get("emptied", []), True
         return response
+
+    def finish_reset(self) -> None:
+        self.kept = self._post("reset-result", {})["emptied"]
 
     def keep(self, names: Collection[tuple[str, str]]) -> None:
         """Make the next reset empty these tables instead of deleting them. `names` are (region, name) pairs."""
+        self.is_emptiable = False
         self.kept = [
             one for one in self._post("table-revisions", {})["tables"] if (one["region"], one["name"]) in names
         ]
@@ -137,10 +143,15 @@ class Resetter:
         seeded = "" if seed is None else str(self._get_loader().load(seed))
         return ResetReport(tuple(sorted(deleted)), seeded, tuple(sorted(warnings)))
 
-    def restore(self, seed: Seed | None, settings: Collection[ClusterSettings], region: str = "") -> None:
+    def restore(
+        self, seed: Seed | None, settings: Collection[ClusterSettings], region: str = "", *, may_overlap: bool = False
+    ) -> str | None:
         """Like `reset`, but faster for the same seed as last time: unchanged tables are refilled, not recreated.
 
         `settings` holds the current settings of all clusters. The clusters must run this version of Trizone.
+
+        With `may_overlap`, it can return the position of the router's request log while the reset is still in progress.
+        The router then holds all requests until the reset has ended, and the caller must call `finish` next.
         """
         if region != self._region:
             self._close_loader()
@@ -148,14 +159,21 @@ class Resetter:
         if seed is None or seed is not self._restored:
             self._forget_seed()
         elif self._restored_at and all(self._restored_at) and self._restored_at == self._positions():
-            return
+            return None
         self._restored, self._restored_at = None, []
         has_one_router = all(len(one.routers) == 1 and not one.dax.nodes for one in settings)
-        self._empty(self._request | {"has_one_router": has_one_router})
+        request, tables = self._request | {"has_one_router": has_one_router}, seed.tables if seed else ()
+        items = sum(len(table.records) for table in tables)
+        first, *others = self._clusters
+        # The requests that load a seed would have to overtake those of the test.
+        if may_overlap and not others and not items and first.is_emptiable and len(first.kept) == len(tables):
+            request["may_overlap"] = True
+        if position := self._empty(request)[0].get("position"):
+            self._restored = seed
+            return str(position)
         if seed is None:
-            return
+            return None
         emptied = {(table["region"], table["name"]) for cluster in self._clusters for table in cluster.kept}
-        items = sum(len(table.records) for table in seed.tables)
         if items or len(emptied) != len(seed.tables):
             report = self._get_loader().load(seed, emptied=emptied)
             if len(report.created) > len(emptied):
@@ -165,6 +183,11 @@ class Resetter:
         if items >= INTACT_ITEMS_MIN and not any(one.dax.nodes or one.capacity.throttling for one in settings):
             self._restored_at = self._positions()
         self._restored = seed
+        return None
+
+    def finish(self) -> None:
+        """Wait for the end of the reset that `restore` has left in progress. Raises CommandError."""
+        self._clusters[0].finish_reset()
 
     def close(self) -> None:
         for cluster in self._clusters:

@@ -195,6 +195,7 @@ class Application:
         body = _body(environ) if method == "POST" else b""
         if name == routes.SIGN_IN:
             return Reply(b"{}", headers=[self._console.sign_in.start_session(str(_object(body).get("code")))])
+        self._console.resets.wait()
         result = self._run(name, *self._authorize(environ, name, body), environ, body)
         return result if isinstance(result, Reply) else Reply(result)
 
@@ -230,6 +231,7 @@ class Application:
             "/api/request-faults": lambda: console.request_faults.command(_object(body)),
             "/api/requests": lambda: console.requests.read(caller, _object(body)),
             routes.RESET: lambda: console.resets.reset(caller, _object(body)),
+            "/api/reset-result": lambda: console.resets.result(caller),
             "/api/root-key": lambda: console.rotate_root_key(_object(body)),
             "/api/schedules": lambda: console.schedule(caller, _object(body), region),
             "/api/session": lambda: self._session(caller),

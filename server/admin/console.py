@@ -141,7 +141,7 @@ class RouterConsole:
         self.keys = KeysBridge(core.cluster, self.own_region, wait_s)
         self.requests = RequestsBridge(core.cluster, wait_s, request_log, identity.router_id)
         self.request_faults = RequestFaultBridge(core.cluster, wait_s, injector, identity.fault_token)
-        self.resets = ResetBridge(core.cluster, self.rights, wait_s)
+        self.resets = ResetBridge(core.cluster, self.rights, wait_s, self.requests.position)
         self.write_hold = WriteHoldBridge(core.cluster, wait_s, http_servers, identity.fault_token)
         self.splits = SplitBridge(core.cluster, wait_s)
         self.throttling = ThrottlingBridge(

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Coroutine
+from concurrent.futures import Future
 from http import HTTPStatus
 
 from dynamo.errors import DynamoError
@@ -24,7 +25,9 @@ class LoopBridge:
         self._wait_s = wait_s
 
     def _run(self, work: Coroutine[None, None, Json], wait_s: float | None = None) -> Json:
-        running = asyncio.run_coroutine_threadsafe(work, self._loop)
+        return self._result_of(asyncio.run_coroutine_threadsafe(work, self._loop), wait_s)
+
+    def _result_of(self, running: Future[Json], wait_s: float | None = None) -> Json:
         try:
             return running.result(wait_s or self._wait_s)
         except DynamoError as error:

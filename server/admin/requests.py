@@ -32,6 +32,10 @@ class RequestsBridge(LoopBridge):
         self._router_id = router_id
         self._process = secrets.token_hex(8)
 
+    def position(self) -> str | None:
+        """The end of the log, in the form of local.clients.request_log. None if there is no log."""
+        return None if self._log is None else f"{self._process}:{self._log.page(last=0).cursor}"
+
     def read(self, caller: Caller, request: Json) -> bytes:
         """Return a page of the request log. Raises Refusal."""
         if self._log is None:

@@ -93,6 +93,7 @@ ROUTES: Final[Mapping[str, Route]] = {
         lists=("lambda:DeleteEventSourceMapping",),
         reads=(("dynamodb:DeleteTable", ""), ("dynamodb:UpdateTable", "")),
     ),
+    "/api/reset-result": Route("POST", "trizone:ResetCluster", reads=_DESCRIBE),
     "/api/root-key": Route("POST", "trizone:RotateRootKey"),
     "/api/schedules": Route("POST", "trizone:UpdateBackupSchedule"),
     "/api/split": Route("POST", "trizone:SplitPartition"),

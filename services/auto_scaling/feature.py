@@ -11,7 +11,7 @@ from services.jobs.feature import Feature
 from services.jobs.json_endpoint import JsonEndpoint
 
 AUTO_SCALING: Final = Feature(
-    rest_api=lambda cluster, _folder, tasks: JsonEndpoint(auto_scaling_service(cluster), tasks).take,
+    rest_api=lambda cluster, _folder, tasks: JsonEndpoint(auto_scaling_service(cluster), tasks, cluster.barrier).take,
     region_methods=demand.METHODS,
     parts=(Scaler,),
 )

@@ -46,7 +46,7 @@ class CloudWatchEndpoint(JsonEndpoint):
             body_bytes_max=BODY_BYTES_MAX,
             calls_max=CALLS_MAX,
         )
-        super().__init__(service, tasks)
+        super().__init__(service, tasks, cluster.barrier)
         self._offload = cluster.offload
 
     def operation_of(self, path: bytes, target: bytes) -> bytes | None:

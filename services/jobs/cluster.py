@@ -26,6 +26,7 @@ from runtime.root_key import RootKey
 from runtime.steady_clock import SteadyClock
 from runtime.threads import RunBlocking
 from services.archive.stores import Stores
+from services.jobs.barrier import ResetBarrier
 from services.jobs.client import AwaitedCall, LocalClient
 from services.jobs.table import JobTable
 from topology.catalog.tables import TableInfo
@@ -95,6 +96,7 @@ class Cluster:
         self.client = LocalClient(operations)
         self.steady_clock = SteadyClock(self.clock)
         self.jobs = JobTable(self.client, self.copy, self.clock.monotonic, rng)
+        self.barrier = ResetBarrier()
         self._reader = reader
         self.parts: dict[object, Any] = {}
         self.regions: Regions = regions_of(self)

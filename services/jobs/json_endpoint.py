@@ -25,6 +25,7 @@ from router.http.responses import JSON_1_1_TYPE
 from runtime.json_type import Json
 from runtime.logs import get_logger
 from runtime.tasks import TaskOwner
+from services.jobs.barrier import ResetBarrier
 
 log = get_logger()
 
@@ -96,6 +97,7 @@ class CallRunner:
     internal_error_code: str
     fail: Callable[[Exchange, DynamoError], None]
     tasks: TaskOwner
+    barrier: ResetBarrier
     in_flight: int = 0
 
     def start(self, exchange: Exchange, operation: str, serve: Callable[[], Awaitable[None]]) -> None:
@@ -104,6 +106,7 @@ class CallRunner:
 
     async def _run(self, exchange: Exchange, operation: str, serve: Callable[[], Awaitable[None]]) -> None:
         try:
+            await self.barrier.wait()
             await serve()
         except DynamoError as error:
             self.fail(exchange, error)
@@ -117,9 +120,9 @@ class CallRunner:
 class JsonEndpoint:
     """Serves one AWS JSON service. For another protocol, override `operation_of`, `serve` and `fail`."""
 
-    def __init__(self, service: JsonService, tasks: TaskOwner) -> None:
+    def __init__(self, service: JsonService, tasks: TaskOwner, barrier: ResetBarrier) -> None:
         self.service = service
-        self._calls = CallRunner(service.name, service.internal_error_code, self.fail, tasks)
+        self._calls = CallRunner(service.name, service.internal_error_code, self.fail, tasks, barrier)
 
     def take(self, exchange: Exchange, method: bytes, path: bytes) -> bool:
         """Start handling a request. Returns False if the request is not for this service."""

@@ -12,6 +12,6 @@ from services.kms.endpoint import kms_service
 from topology.base.job_kinds import KMS_DELETION
 
 KMS: Final = Feature(
-    rest_api=lambda cluster, _folder, tasks: JsonEndpoint(kms_service(cluster), tasks).take,
+    rest_api=lambda cluster, _folder, tasks: JsonEndpoint(kms_service(cluster), tasks, cluster.barrier).take,
     job_kinds=lambda: {KMS_DELETION: Kind(deletion.run)},
 )

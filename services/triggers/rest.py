@@ -51,7 +51,7 @@ class RestApi:
     def __init__(self, cluster: Cluster, mappings: Mappings, tasks: TaskOwner) -> None:
         self._cluster = cluster
         self._mappings = mappings
-        self._calls = CallRunner("Lambda", "ServiceException", _fail, tasks)
+        self._calls = CallRunner("Lambda", "ServiceException", _fail, tasks, cluster.barrier)
 
     def take(self, exchange: Exchange, method: bytes, target: bytes) -> bool:
         """Start handling a request. Returns False if the request is not for this API."""

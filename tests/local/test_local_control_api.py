@@ -20,7 +20,7 @@ from table_builder import table_definition
 
 from local.base.errors import EXIT_USAGE, CommandError
 from local.control import seeds
-from local.control.controller import METHODS
+from local.control.controller import METHODS, Controller
 from local.control.description import endpoints_of
 from local.control.http import BODY_BYTES_MAX, Application, ControlServer
 from local.control.serving import execute
@@ -122,8 +122,18 @@ def test_control_api_lock_is_held_by_one_client_at_a_time(api):
     ],
 )
 def test_invalid_control_argument_is_named_in_the_error(method, arguments, status, text):
-    reply = execute(SimpleNamespace(reload=lambda: None), method, arguments)
+    reply = execute(SimpleNamespace(reload=lambda: None, reset_error=None), method, arguments)
     assert (reply[0], text in reply[1]["error"]) == (status, True), reply
+
+
+def test_error_of_a_reset_that_has_already_returned_is_reported_by_later_methods():
+    def finish():
+        raise CommandError("cannot reset the cluster")
+
+    controller = SimpleNamespace(_is_resetting=True, _resetter=SimpleNamespace(finish=finish))
+    Controller.finish_reset(controller)
+    for method in ("settle", "repair"):
+        assert execute(controller, method, {}) == (503, {"error": "cannot reset the cluster", "hint": ""})
 
 
 def test_every_method_is_documented():

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterator
 from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
@@ -35,7 +36,9 @@ RICH = table_definition("rich", "pk", GlobalIndex("by-owner", "owner"), StreamSp
 
 @pytest.fixture(scope="module")
 def cluster(make_cluster: Callable[..., LocalCluster]) -> LocalCluster:
-    return make_cluster(overrides={"partitions": {"count": 2}, "durability": "os"})
+    return make_cluster(
+        overrides={"partitions": {"count": 2}, "durability": "os", "fault_injection": {"enabled": True}}
+    )
 
 
 @pytest.fixture
@@ -106,6 +109,45 @@ def test_seed_restore_recreates_only_altered_or_deleted_tables(db, restorer) -> 
         assert (described(db, "DeletionProtectionEnabled"), keys(db, "rich")) == (False, ["k0"])
         restore()
         assert (described(db, "TableId"), described(db, "TableId", "plain")) == (new, untouched)
+
+
+def test_request_that_follows_an_overlapped_reset_reaches_the_emptied_table(cluster, db, tmp_path: Path) -> None:
+    (tmp_path / "tables.json").write_text(json.dumps([PLAIN]))
+    seed, nodes = read_seed([tmp_path]), [node.id for node in cluster.settings.nodes]
+    put = json.dumps({"TableName": "plain", "Item": ITEM})
+    headers = {
+        "X-Amz-Target": "DynamoDB_20120810.PutItem",
+        "Content-Type": "application/x-amz-json-1.0",
+        "Authorization": "AWS4-HMAC-SHA256 Credential=a/20270101/us-east-1/dynamodb/aws4_request, "
+        "SignedHeaders=host, Signature=0",
+        "X-Amz-Date": "20270101T000000Z",
+    }
+    with (
+        closing(Resetter(ClusterFolder(cluster.data), keeps_backups=False)) as resetter,
+        closing(HTTPConnection(cluster.endpoint().partition("//")[2], timeout=30)) as connection,
+    ):
+
+        def restore() -> str | None:
+            return resetter.restore(seed, [cluster.settings], "us-east-1", may_overlap=True)
+
+        # The first reset creates the table, and the second shows that it can be emptied.
+        assert (restore(), restore()) == (None, None)
+        db.put_item(TableName="plain", Item={"pk": {"S": "old"}})
+        try:
+            for node in nodes:
+                cluster.pause(node)
+            assert restore() is not None
+            connection.request("POST", "/", put, headers)
+        finally:
+            for node in nodes:
+                cluster.resume(node)
+        assert connection.getresponse().status == 200
+        resetter.finish()
+        assert keys(db, "plain", ConsistentRead=True) == ["mine"]
+
+        db.update_table(TableName="plain", DeletionProtectionEnabled=True)
+        assert restore() is None
+        assert described(db, "DeletionProtectionEnabled", "plain") is False
 
 
 def test_seed_template_is_evaluated_again_when_the_region_changes(cluster, tmp_path: Path) -> None:

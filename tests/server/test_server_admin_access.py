@@ -72,6 +72,7 @@ ACTIONS = {
     "/api/root-key": "trizone:RotateRootKey",
     "/api/schedules": "trizone:UpdateBackupSchedule",
     "/api/split": "trizone:SplitPartition",
+    "/api/reset-result": "trizone:ResetCluster",
     "/api/table-revisions": "trizone:ResetCluster",
     "/api/throttle": "trizone:UpdateThrottling",
     "/api/throttling": "trizone:DescribeThrottling",

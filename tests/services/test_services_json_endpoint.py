@@ -10,6 +10,7 @@ from refusals import refused
 
 from dynamo.errors import validation
 from runtime.tasks import TaskOwner
+from services.jobs.barrier import ResetBarrier
 from services.jobs.json_endpoint import CallRunner, parse_call
 
 pytestmark = pytest.mark.unit
@@ -31,7 +32,9 @@ def test_exception_in_a_request_handler_becomes_an_error_response(error: Excepti
 
     async def run() -> None:
         exchange: Any = asyncio.get_running_loop().create_future()
-        calls = CallRunner("KMS", "Internal", lambda _exchange, sent: exchange.set_result(sent), TaskOwner())
+        calls = CallRunner(
+            "KMS", "Internal", lambda _exchange, sent: exchange.set_result(sent), TaskOwner(), ResetBarrier()
+        )
         calls.start(exchange, "ListKeys", serve)
         assert calls.in_flight == 1
         sent = await exchange
