@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import threading
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import cache
 from importlib import import_module
 from typing import Any
@@ -68,6 +68,15 @@ class Clients:
         # An earlier test may have had other credentials in its environment.
         (self._session._session if self._boto3 else self._session)._credentials = None
         return self._session if self._boto3 else None
+
+    def load_models(self) -> None:
+        """Read the files that the first client would have to read. Call `prepare` first."""
+        if self._boto3:
+            # The loader is private, and an older botocore lacks some models.
+            with suppress(Exception):
+                for kind in ("service-2", "resources-1", "endpoint-rule-set-1"):
+                    self._session._loader.load_service_model("dynamodb", kind)
+                self._session._loader.load_data_with_path("endpoints")
 
     def get(self, addresses: Addresses, kind: str, service: str, region: str, config: Any = None) -> Any:
         """Return a `client`, `resource` or `async_client`. It is shared, unless it is async or has its own `config`."""

@@ -165,8 +165,9 @@ class SharedCluster:
             with ExitStack() as undo:
                 source = (RunningCluster if self.options.connect else OwnCluster)(self.options)
                 undo.callback(source.close)
-                # boto3 is imported while the cluster starts.
+                # boto3 is loaded while the cluster starts.
                 self._clients.prepare()
+                self._clients.load_models()
                 connection = _Connection(source, *source.connect())
                 undo.pop_all()
         except InvalidUsage as error:
