@@ -31,6 +31,7 @@ from runtime.clock import SystemClock
 SUITE = Path(__file__).resolve().parents[1] / "suite"
 TRIZONE = Path(sys.executable).with_name("trizone")
 OUTPUT_TIMEOUT_S = 120.0
+SUITE_ROUNDS_MAX = 3
 FIRST_RESPONSE, IDLE_MEMORY = "Command to first response (s)", "Memory after the start (MB)"
 FIXTURE, MEMORY, WALL = "Set-up and tear-down of a test (ms)", "Memory after the suite (MB)", "Whole suite (s)"
 OWN_TABLES = "Whole suite, with a new table and index in each test (s)"
@@ -173,7 +174,7 @@ def measure(tools: Sequence[Server], versions: Mapping[str, Up], parent: Path, r
             for row, argument in ((HELP, "--help"), (VERSION, "version")):
                 samples[row][column].append(run_timed([up.program, argument], up.stops))
         samples[RUN][Up.title].append(run_timed([TRIZONE, "run", "--quiet", "--", "true"], tools[0].stops))
-    for tool in tools:
+    for tool in list(tools) * min(rounds, SUITE_ROUNDS_MAX):
         echo(f"running the suite against {tool.title}")
         for row, figure in run_suite(tool, parent).items():
             samples[row][tool.title].append(figure)
