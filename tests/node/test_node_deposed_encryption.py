@@ -48,7 +48,9 @@ def send_as_router(process, frame):
     async def serve():
         service = NodeService(
             process.host,
-            SimpleNamespace(changed=lambda: None, split_watch=SimpleNamespace(meter=LoadMeter(100))),
+            SimpleNamespace(
+                changed=lambda: None, is_only_router=bool, split_watch=SimpleNamespace(meter=LoadMeter(100))
+            ),
             None,
             az="a",
             cluster_id="c",
