@@ -33,3 +33,15 @@ def test_child_that_a_node_lacks_waits_for_the_recovery_of_its_parent(role, bloc
     ways_out = blocked_partitions(nodes, str)
     assert list(ways_out) == blocked
     assert all(way_out.startswith("start n4") for way_out in ways_out.values())
+
+
+@pytest.mark.parametrize(
+    ("known_voters", "is_blocked"),
+    [(("n1", "n2", "n3"), True), (("n2", "n3", "n4"), False), (("n3", "n4", "n5"), False)],
+)
+def test_partition_is_blocked_if_its_last_replica_has_missed_the_moves_of_both_others(known_voters, is_blocked):
+    names = ("n1", "n2", "n3", "n4", "n5")
+    layout = Catalog(version=1, nodes=[Node(id=name) for name in names], partitions=[Partition(replicas=names[2:])])
+    survivor = ReplicaStatus(role="follower", voters=known_voters)
+    nodes = [NodeStatus(node_id=name, layout=layout, replicas=[survivor] if name == "n3" else []) for name in names[:4]]
+    assert blocked_partitions(nodes, str).get(0, "").startswith("start n5") is is_blocked
