@@ -22,7 +22,7 @@ pytestmark = [
 
 @pytest.fixture(scope="module")
 def eventual() -> Report:
-    return run_seed(2, only="regions", splits=False)
+    return run_seed(5, only="regions", splits=False)
 
 
 def test_regions_converge_after_region_loss_and_replication_log_truncation(eventual: Report) -> None:
