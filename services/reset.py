@@ -27,7 +27,7 @@ from services.triggers.specs import KINESIS, MAPPING
 from services.triggers.window_states import WindowStates
 from topology.base import job_kinds as kinds
 from topology.catalog.global_tables import REPLICATION, others_of, own_member
-from topology.catalog.reset import RETIRED_IDS_MAX, is_needed
+from topology.catalog.reset import RETIRED_IDS_MAX, can_retire, is_needed
 from topology.catalog.tables import SYSTEM_REGION, TableInfo
 from wire import catalog_pb2 as pb
 from wire.levels import EMPTYING_LEVEL, is_command_allowed, needs_finished_upgrade
@@ -90,7 +90,7 @@ def is_predictable(cluster: Cluster, request: ResetRequest) -> bool:
         request.has_one_router
         and tables.find(SYSTEM_REGION, TABLE) is None
         and len(kept) == len(request.kept)
-        and all(table.is_active and table.encryption in (pb.NOT_ENCRYPTED, pb.ENCRYPTED) for table in kept)
+        and all(can_retire(cluster.copy.records.tables.by_id[table.table_id]) for table in kept)
         and ids < RETIRED_IDS_MAX
     )
 

@@ -11,6 +11,8 @@ from table_builder import table_definition
 from node.machine.entries import LOG_ENTRY_VERSION
 from node.storage import keyspace
 from node.storage.identity import has_format_of
+from services.reset import ResetRequest, reset
+from simulation.base.loop import run_on
 from simulation.cluster.router import REGION
 from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2 as pb
@@ -126,6 +128,14 @@ def test_a_router_that_started_alone_takes_the_usual_steps_once_there_is_another
     cluster.request("DeleteTable", TableName="Plain")
     assert not cluster.newest_catalog().retired_ids
     assert cluster.newest_catalog().cleanups == 0
+
+
+def test_a_reset_takes_the_usual_steps_if_its_caller_has_overlooked_a_router(cluster):
+    request = ResetRequest(keeps_backups=False, has_one_router=True)
+    asking = cluster.routers["r2"].process
+    cluster.complete(run_on(asking.loop, reset(asking.core.cluster, request, lambda: None)))
+    catalog = cluster.newest_catalog()
+    assert (len(catalog.tables), list(catalog.retired_ids), catalog.cleanups) == (0, [], 0)
 
 
 def test_the_only_router_replaces_a_table_in_two_commits_and_its_rows_are_dropped_later(cluster):

@@ -78,14 +78,16 @@ def forget_retired(catalog: pb.Catalog, command: pb.ForgetRetired) -> bool:
     return True
 
 
-def retire(catalog: pb.Catalog, table: pb.Table) -> bool:
-    """Add the ids of a table that is about to be removed to `retired_ids`, and return whether that was possible.
-
-    The table must have no change in progress, and no job, region or KMS key that must be notified of its deletion.
-    """
+def can_retire(table: pb.Table) -> bool:
+    """Whether a table has no change in progress, and no job, region or KMS key that must be told of its deletion."""
     is_settled = table.state == pb.TABLE_ACTIVE and all(index.state == pb.INDEX_ACTIVE for index in table.indexes)
     is_shared = table.recordings or table.HasField("global_table") or table.HasField("key")
-    if not is_settled or is_shared or encryption.is_encrypting(table) or len(catalog.retired_ids) >= RETIRED_IDS_MAX:
+    return is_settled and not is_shared and not encryption.is_encrypting(table)
+
+
+def retire(catalog: pb.Catalog, table: pb.Table) -> bool:
+    """Add the ids of a table that is about to be removed to `retired_ids`, and return whether that was possible."""
+    if not can_retire(table) or len(catalog.retired_ids) >= RETIRED_IDS_MAX:
         return False
     catalog.retired_ids.extend([table.table_id, *(index.index_id for index in table.indexes)])
     return True
