@@ -477,5 +477,5 @@ class Machine:
 
 
 def newest_catalog(machines: Iterable[Machine]) -> catalog_pb2.Catalog | None:
-    catalogs = [machine.process.host.manager.catalog.whole() for machine in machines if machine.process is not None]
-    return max(filter(None, catalogs), key=lambda catalog: catalog.version, default=None)
+    copies = [machine.process.host.manager.catalog for machine in machines if machine.process is not None]
+    return max(copies, key=lambda copy: copy.version).whole() if copies else None

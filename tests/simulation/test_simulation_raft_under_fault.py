@@ -517,3 +517,17 @@ def test_liveness_check_fails_if_leadership_keeps_changing(start: StartCluster) 
         check_service(cluster, [], prefer_the_next_node, steady_s=60.0)
     # The first transfer comes before the count starts, three placements allow four terms, and the next is too many.
     assert len(leaders) == 1 + 4 + 1
+
+
+@pytest.mark.fast
+@pytest.mark.parametrize(("is_slow", "is_cut"), [(True, True), (True, False), (False, True)])
+def test_liveness_check_allows_a_longer_pause_in_a_move_only_with_two_faults(start, is_slow, is_cut):
+    cluster, bounds = start(machines=5, partitions=3), []
+    partition, old, new = move_the_leader(cluster)
+    if is_slow:
+        cluster.machines[new].slow_down_syncs(math.inf, 1.0)
+    if is_cut:
+        cluster.network.cut("n3", old, math.inf)
+    check_service(cluster, [cluster.machines[old], cluster.machines[new]], bounds.append, steady_s=0.1)
+    assert bounds[1] == pytest.approx(4.0 if is_slow and is_cut else 1.7)
+    cluster.request("PutItem", TableName="Notes", Item=cluster.key_in(partition))
