@@ -86,14 +86,13 @@ def _way_out(
         return (
             "it serves once its leader reaches the catalog's leader; repair the catalog first" if is_waiting else None
         )
-    # A learner does not campaign, so it would never make the voters that have lost their replicas open new ones. Nor
-    # would a voter that has missed the moves of the two others, because it asks only the nodes that have left.
-    left = responding - {*placed, *replicas}
-    has_voter = any(
-        node_id in replica.voters and len(left.intersection(replica.voters)) < 2
+    # A voter's campaign makes the voters that have lost their replicas open new ones. A learner does not campaign, and
+    # a voter that has missed a move asks the node that has left instead of its successor.
+    missing, current = responding.intersection(placed) - replicas.keys(), {*placed, *replicas}
+    is_gone = bool(missing) and not any(
+        node_id in replica.voters and (current.issuperset(replica.voters) or missing.intersection(replica.voters))
         for node_id, replica in replicas.items()
     )
-    is_gone = not has_voter and not responding.intersection(placed) <= replicas.keys()
     if not (is_gone or any(replica.role == "rebuilding" or replica.disagrees_with for replica in replicas.values())):
         return None
     members = {*placed, *(node for replica in replicas.values() for node in (*replica.voters, *replica.learners))}
