@@ -20,6 +20,15 @@ def tune_allocator_for_tls() -> None:
     call_glibc("mallopt", _M_TRIM_THRESHOLD, 4 * _MIB)
 
 
+def tune_allocator_for_responses() -> None:
+    """Make glibc return buffers of several megabytes to the system. Call it at the start of a router.
+
+    By default, glibc moves them to the heap once one has been freed, where each leaves a hole that counts as used.
+    """
+    call_glibc("mallopt", _M_MMAP_THRESHOLD, 4 * _MIB)
+    call_glibc("mallopt", _M_TRIM_THRESHOLD, 8 * _MIB)
+
+
 def begin_start_up() -> None:
     """Collect garbage rarely until `end_start_up`. Imports leave little garbage, so collecting only slows startup."""
     gc.set_threshold(200_000)

@@ -24,7 +24,7 @@ from router.operations.large import LargeCalls
 from router.routing.discovery import NodeSources
 from runtime import compiled
 from runtime.clock import SystemClock
-from runtime.garbage import end_start_up, tune_allocator_for_tls
+from runtime.garbage import end_start_up, tune_allocator_for_responses
 from runtime.logs import get_logger
 from runtime.open_files import allow_open_files
 from runtime.stopping import StopRequest
@@ -77,7 +77,8 @@ def build(
     access, certificates = _access_files(settings, router_id), certificates_of(settings, "router", router_id)
     if certificates is not None:
         certificates.check(settings.router(router_id).http_host)
-        tune_allocator_for_tls()
+    # This keeps the buffers of TLS on the heap too.
+    tune_allocator_for_responses()
     memory_bytes = settings.limits.router_memory_bytes or process_memory_bytes(
         settings.processes_on(settings.router(router_id).http_host)
     )

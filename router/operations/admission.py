@@ -32,9 +32,9 @@ LARGE_READS: Final = frozenset(
         *("GetRecords", "SearchVectors", "TransactGetItems"),
     )
 )
-# For transactions, which can read up to 4 MB: the request member that lists the actions.
-_TRANSACTION_READS: Final = {"ExecuteTransaction": "TransactStatements", "TransactGetItems": "TransactItems"}
 _Begin = Callable[[Call], None]
+# Requests with responses of similar sizes: their operation, their table, and the bit length of their item count.
+_Kind = tuple[str, str, int]
 
 
 class CountedCall:
@@ -42,7 +42,7 @@ class CountedCall:
 
     __slots__ = ("_admission", "_inner", "_kind", "_size", "body", "catalog_confirmed", "metric", "subject", "target")
 
-    def __init__(self, admission: Admission, inner: Call, kind: tuple[str, str], size: int) -> None:
+    def __init__(self, admission: Admission, inner: Call, kind: _Kind, size: int) -> None:
         self._admission = admission
         self._inner = inner
         self._kind = kind
@@ -74,10 +74,10 @@ class CountedCall:
         self._inner.succeed(body)
 
     def fail(self, error: DynamoError) -> None:
-        self._end(0)
+        self._end(None)
         self._inner.fail(error)
 
-    def _end(self, response_bytes: int) -> None:
+    def _end(self, response_bytes: int | None) -> None:
         # Release only once: an operation can still fail after it has responded.
         size, self._size = self._size, 0
         if size:
@@ -93,9 +93,9 @@ class Admission:
         self._now_s = now_s
         self._call_later = call_later
         self._is_scheduled = False
-        self._waiting: deque[tuple[float, Call, tuple[str, str], int, _Begin]] = deque()
-        # (operation, table) -> expected response size: the recent maximum, which decays with each response.
-        self._expected: dict[tuple[str, str], int] = {}
+        self._waiting: deque[tuple[float, Call, _Kind, int, _Begin]] = deque()
+        # The expected response size: the recent maximum, which decays with each response.
+        self._expected: dict[_Kind, int] = {}
 
     @property
     def waiting(self) -> int:
@@ -109,12 +109,12 @@ class Admission:
         memory, size = self._memory, len(call.body)
         if name not in LARGE_READS:
             if memory.has_capacity(size):
-                self._begin(call, (name, ""), size, begin)
+                self._begin(call, (name, "", 0), size, begin)
             else:
                 memory.pushed_back += 1
                 call.fail(service_unavailable())
             return
-        kind = (name, _table_of(request))
+        kind = (name, _table_of(request), _items_of(request).bit_length())
         size += self._expected.get(kind) or _max_response_bytes(name, request)
         if (size < LARGE_BYTES_MIN and memory.has_capacity(size)) or (not self._waiting and self._fits(size)):
             self._begin(call, kind, size, begin)
@@ -130,14 +130,14 @@ class Admission:
         memory = self._memory
         return not memory.used_bytes or memory.used_bytes + size <= memory.large_bytes_max
 
-    def _begin(self, call: Call, kind: tuple[str, str], size: int, begin: _Begin) -> None:
+    def _begin(self, call: Call, kind: _Kind, size: int, begin: _Begin) -> None:
         self._memory.take(size)
         begin(CountedCall(self, call, kind, size))
 
-    def ended(self, kind: tuple[str, str], size: int, response_bytes: int) -> None:
-        """Release the `size` bytes reserved for a call, and update the expected response size for its `kind`."""
+    def ended(self, kind: _Kind, size: int, response_bytes: int | None) -> None:
+        """Release the `size` bytes reserved for a call. Unless it failed, update the expected size for its `kind`."""
         self._memory.take(-size)
-        if kind[1]:
+        if kind[1] and response_bytes is not None:
             if len(self._expected) >= limits.RESPONSE_SIZES_MAX:
                 self._expected.clear()
             self._expected[kind] = max(response_bytes, self._expected.get(kind, 0) * 7 // 8, 1)
@@ -177,13 +177,20 @@ def _table_of(request: dict[str, Any]) -> str:
     return str(request.get("TableName") or next(iter(request.get("RequestItems", ())), "") or "-")
 
 
+def _items_of(request: dict[str, Any]) -> int:
+    """Return how many items a request asks for, or 0 if it sets no limit."""
+    if "RequestItems" in request:
+        return sum(len(table_keys["Keys"]) for table_keys in request["RequestItems"].values())
+    actions = request.get("TransactItems") or request.get("TransactStatements") or request.get("Statements")
+    return len(actions) if actions else int(request.get("Limit") or request.get("TopK") or 0)
+
+
 def _max_response_bytes(name: str, request: dict[str, Any]) -> int:
     """Return the largest response that DynamoDB allows, as the estimate until a real one has been measured."""
-    if name in _TRANSACTION_READS:
-        return min(TRANSACTION_BYTES_MAX, len(request[_TRANSACTION_READS[name]]) * ITEM_BYTES_MAX)
+    if name in ("ExecuteTransaction", "TransactGetItems"):
+        return min(TRANSACTION_BYTES_MAX, _items_of(request) * ITEM_BYTES_MAX)
     if name == "SearchVectors":
         return min(SEARCH_RESPONSE_BYTES_MAX, int(request["TopK"]) * ITEM_BYTES_MAX)
     if name != "BatchGetItem":
         return PAGE_BYTES_MAX
-    keys = sum(len(table_keys["Keys"]) for table_keys in request.get("RequestItems", {}).values()) or BATCH_GET_KEYS_MAX
-    return min(BATCH_GET_BYTES_MAX, keys * ITEM_BYTES_MAX)
+    return min(BATCH_GET_BYTES_MAX, (_items_of(request) or BATCH_GET_KEYS_MAX) * ITEM_BYTES_MAX)

@@ -70,6 +70,8 @@ def test_concurrent_400_kb_items_keep_every_process_within_its_memory_limit(clus
 
     with ThreadPoolExecutor(CONNECTIONS) as threads:
         list(threads.map(put, keys))
+        # A small response must not make the router expect small ones for the large batches too.
+        client.batch_get_item(RequestItems={"large": {"Keys": keys[:1]}})
         assert max(threads.map(read, range(CONNECTIONS))) == ITEMS_PER_RESPONSE
     peaks = peak_bytes(cluster)
     assert max(peaks.values()) <= MEMORY_BYTES, peaks

@@ -124,6 +124,33 @@ def test_many_concurrent_queries_are_admitted_when_responses_have_been_small() -
     assert len(bench.started) == 1000
 
 
+@pytest.mark.parametrize(
+    ("name", "small", "large"),
+    [
+        ("BatchGetItem", {"RequestItems": {"things": {"Keys": [{}]}}}, BATCH),
+        ("Query", QUERY | {"Limit": 1}, QUERY),
+        ("ExecuteTransaction", {"TransactStatements": [{}]}, {"TransactStatements": [{}] * 100}),
+        ("BatchExecuteStatement", {"Statements": [{}]}, {"Statements": [{}] * 25}),
+    ],
+)
+def test_a_request_for_one_item_says_nothing_about_one_for_many(name, small, large):
+    bench = Bench(memory_bytes=2 * MIB)
+    bench.admit(name, small)
+    bench.started.pop().succeed(b"x" * 1000)
+    for _ in range(10):
+        bench.admit(name, large)
+    assert len(bench.started) == 1
+
+
+def test_a_failed_read_says_nothing_about_the_size_of_responses():
+    bench = Bench(memory_bytes=32 * MIB)
+    bench.admit("BatchGetItem", BATCH)
+    bench.started.pop().fail(DynamoError("ResourceNotFoundException", ""))
+    for _ in range(10):
+        bench.admit("BatchGetItem", BATCH)
+    assert len(bench.started) == 1
+
+
 def test_a_small_read_does_not_wait_behind_large_ones() -> None:
     # One batch reserves 16 MiB, and must leave some of the budget free.
     bench = Bench(memory_bytes=32 * MIB)
