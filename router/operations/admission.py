@@ -114,8 +114,9 @@ class Admission:
                 memory.pushed_back += 1
                 call.fail(service_unavailable())
             return
-        kind = (name, _table_of(request), _items_of(request).bit_length())
-        size += self._expected.get(kind) or _max_response_bytes(name, request)
+        items = _items_of(request)
+        kind = (name, _table_of(request), items.bit_length())
+        size += self._expected.get(kind) or _max_response_bytes(name, items)
         if (size < LARGE_BYTES_MIN and memory.has_capacity(size)) or (not self._waiting and self._fits(size)):
             self._begin(call, kind, size, begin)
         elif len(self._waiting) < limits.LARGE_READS_WAITING_MAX:
@@ -185,12 +186,12 @@ def _items_of(request: dict[str, Any]) -> int:
     return len(actions) if actions else int(request.get("Limit") or request.get("TopK") or 0)
 
 
-def _max_response_bytes(name: str, request: dict[str, Any]) -> int:
+def _max_response_bytes(name: str, items: int) -> int:
     """Return the largest response that DynamoDB allows, as the estimate until a real one has been measured."""
     if name in ("ExecuteTransaction", "TransactGetItems"):
-        return min(TRANSACTION_BYTES_MAX, _items_of(request) * ITEM_BYTES_MAX)
+        return min(TRANSACTION_BYTES_MAX, items * ITEM_BYTES_MAX)
     if name == "SearchVectors":
-        return min(SEARCH_RESPONSE_BYTES_MAX, int(request["TopK"]) * ITEM_BYTES_MAX)
+        return min(SEARCH_RESPONSE_BYTES_MAX, items * ITEM_BYTES_MAX)
     if name != "BatchGetItem":
         return PAGE_BYTES_MAX
-    return min(BATCH_GET_BYTES_MAX, (_items_of(request) or BATCH_GET_KEYS_MAX) * ITEM_BYTES_MAX)
+    return min(BATCH_GET_BYTES_MAX, (items or BATCH_GET_KEYS_MAX) * ITEM_BYTES_MAX)
