@@ -76,12 +76,12 @@ def check_service(cluster: Cluster, faulty: list[Machine], serve: Callable[[floa
         world.run_until(world.now + _PROBE_INTERVAL_S * pace)
         # Opening a replica resets the windows of its node.
         raise_limits()
-        bound_s = _FIRST_SERVED_BOUND_S if _is_move_hit_twice(cluster) else _OUTAGE_BOUND_S - _PROBE_INTERVAL_S
+        bound_s = _FIRST_SERVED_BOUND_S if is_move_hit_twice(cluster) else _OUTAGE_BOUND_S - _PROBE_INTERVAL_S
         serve(bound_s * pace)
     _set_limits(cluster, cluster.knobs.proposals_in_flight_max, slow_ids=set())
 
 
-def _is_move_hit_twice(cluster: Cluster) -> bool:
+def is_move_hit_twice(cluster: Cluster) -> bool:
     """Whether some leader is in the known limit "Slow disk and cut link in a move", or a promotion can put it there.
 
     The slow disk then matters only once both replicas share a vote, which can be after the group has first served.
@@ -89,7 +89,8 @@ def _is_move_hit_twice(cluster: Cluster) -> bool:
     for group_id, leader in leaders_of(cluster.machines).items():
         own, membership = leader.machine, leader.host.group(group_id).membership
         partners = [one for one in cluster.machines.values() if one is not own and one.az == own.az]
-        links = [link for voter in membership.voters for link in permutations((own.node_id, voter))]
+        others = set(membership.voters) - {one.node_id for one in (own, *partners)}
+        links = [link for voter in others for link in permutations((own.node_id, voter))]
         has_slow_partner = any(one.sync_delay_s and one.node_id in membership.members for one in partners)
         if has_slow_partner and any(cluster.network.is_cut(*link) for link in links):
             return True

@@ -17,7 +17,7 @@ from replication.log.records import REGULAR
 from replication.raft.replica import RaftReplica
 from simulation.base.world import Violation
 from simulation.faults.injector import Faults
-from simulation.liveness.majority import check_service
+from simulation.liveness.majority import check_service, is_move_hit_twice
 from simulation.scripted.quiet import QuietCluster
 from topology.base.ring import HASH_BYTES
 from topology.placement.moves import find
@@ -531,3 +531,16 @@ def test_liveness_check_allows_a_longer_pause_in_a_move_only_with_two_faults(sta
     check_service(cluster, [cluster.machines[old], cluster.machines[new]], bounds.append, steady_s=0.1)
     assert bounds[1] == pytest.approx(4.0 if is_slow and is_cut else 1.7)
     cluster.request("PutItem", TableName="Notes", Item=cluster.key_in(partition))
+
+
+@pytest.mark.fast
+def test_a_move_is_hit_twice_only_by_a_slow_disk_and_a_cut_link_to_another_zone(start):
+    cluster = start(machines=5, partitions=3)
+    _, old, new = move_the_leader(cluster)
+    cluster.network.cut(new, old, math.inf)
+    cluster.machines[new].slow_down_syncs(math.inf, 1.0)
+    assert not is_move_hit_twice(cluster)
+    cluster.network.cut("n3", old, math.inf)
+    assert is_move_hit_twice(cluster)
+    cluster.machines[new].slow_down_syncs(0.0, 1.0)
+    assert not is_move_hit_twice(cluster)
