@@ -23,6 +23,7 @@ from simulation.safety.quorums import has_majorities
 from simulation.safety.recoverable import Disks, groups_on, intact_nodes, memberships_on
 from simulation.safety.transactions import leaders_of
 from topology.placement.assignment import REPLICAS
+from wire import catalog_pb2
 
 # Finishing a restart, and detecting and replacing a broken stream, take this long in the simulated environment.
 _RECONNECT_BOUND_S = DRAIN_S + RESTART_S[1][1] + NOTICED_LATE_S[1] + HELLO_TIMEOUT_S + 1.0
@@ -31,13 +32,34 @@ _RECONNECT_BOUND_S = DRAIN_S + RESTART_S[1][1] + NOTICED_LATE_S[1] + HELLO_TIMEO
 _FIRST_SERVED_BOUND_S = 4.0
 _OUTAGE_BOUND_S = 2.0
 _PROBE_INTERVAL_S = 0.3
-# An election, a transfer that finishes a move, and a transfer to the preferred leader. Each placement beyond two allows
-# one more, and so does each new set of replicas, because a leader that moves away may not pick the next preferred one.
+# An election, a transfer that finishes a move, and a transfer to the preferred leader.
 _NEW_TERMS_MAX = 3
 _POLL_S = 0.1
 _WRITES_MIN = 64
 _DELAY_S = (0.05, 5.0)
 _STAYS_SLOW_PROBABILITY = 0.4
+
+
+class TermBudget:
+    """How many new terms a group's placements explain. Repeats count once, so that a flapping planner fails."""
+
+    def __init__(self) -> None:
+        self._placements: set[tuple[str, ...]] = set()
+        self._cancelled: set[frozenset[str]] = set()
+        self._target: frozenset[str] = frozenset()
+
+    def observe(self, partition: catalog_pb2.Partition) -> None:
+        self._placements.add((partition.preferred_leader, *partition.replicas))
+        target = frozenset(partition.target_replicas)
+        if self._target and self._target not in (target, frozenset(partition.replicas)):
+            self._cancelled.add(self._target)
+        self._target = target
+
+    def new_terms_max(self) -> int:
+        # A leader that moves away may not pick the next preferred one.
+        moves = max(0, len({placement[1:] for placement in self._placements}) - 1)
+        # A leader may have stepped aside for a move that a lost node then cancels. It takes the leadership back.
+        return _NEW_TERMS_MAX + max(0, len(self._placements) - 2) + moves + 2 * len(self._cancelled)
 
 
 def check_service(cluster: Cluster, faulty: list[Machine], serve: Callable[[float], None], steady_s: float) -> None:
@@ -61,17 +83,16 @@ def check_service(cluster: Cluster, faulty: list[Machine], serve: Callable[[floa
     raise_limits()
     serve(_FIRST_SERVED_BOUND_S * pace)
     terms: dict[int, set[int]] = defaultdict(set)
-    placements: dict[int, set[tuple[str, ...]]] = defaultdict(set)
+    budgets: dict[int, TermBudget] = defaultdict(TermBudget)
     changed_at = world.now
     while world.now < changed_at + steady_s:
         for partition in catalog.partitions if (catalog := cluster.newest_catalog()) else ():
-            placements[partition.id].add((partition.preferred_leader, *partition.replicas))
+            budgets[partition.id].observe(partition)
         for group_id, leader in leaders_of(cluster.machines).items():
             if (term := leader.host.group(group_id).term) not in terms[group_id]:
                 terms[group_id].add(term)
                 changed_at = world.now
-            moves = max(0, len({placement[1:] for placement in placements[group_id]}) - 1)
-            if term - (first := min(terms[group_id])) > _NEW_TERMS_MAX + max(0, len(placements[group_id]) - 2) + moves:
+            if term - (first := min(terms[group_id])) > budgets[group_id].new_terms_max():
                 raise world.violation(f"group {group_id} went from term {first} to {term} with a majority healed")
         world.run_until(world.now + _PROBE_INTERVAL_S * pace)
         # Opening a replica resets the windows of its node.

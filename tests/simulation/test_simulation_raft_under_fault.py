@@ -17,7 +17,7 @@ from replication.log.records import REGULAR
 from replication.raft.replica import RaftReplica
 from simulation.base.world import Violation
 from simulation.faults.injector import Faults
-from simulation.liveness.majority import check_service, is_move_hit_twice
+from simulation.liveness.majority import TermBudget, check_service, is_move_hit_twice
 from simulation.scripted.quiet import QuietCluster
 from topology.base.ring import HASH_BYTES
 from topology.placement.moves import find
@@ -517,6 +517,23 @@ def test_liveness_check_fails_if_leadership_keeps_changing(start: StartCluster) 
         check_service(cluster, [], prefer_the_next_node, steady_s=60.0)
     # The first transfer comes before the count starts, three placements allow four terms, and the next is too many.
     assert len(leaders) == 1 + 4 + 1
+
+
+@pytest.mark.fast
+@pytest.mark.parametrize(
+    ("steps", "new_terms_max"),
+    [
+        pytest.param(["abc>abd", "abc>abd", "abd>"], 4, id="finished"),
+        pytest.param(["abc>abd", "abc>"], 5, id="cancelled"),
+        pytest.param(["abc>abd", "abc>ebc", "abc>abd"], 7, id="two cancelled"),
+        pytest.param(["abc>abd", "abc>"] * 10, 5, id="flapping"),
+    ],
+)
+def test_liveness_check_allows_two_terms_for_each_distinct_cancelled_move(steps, new_terms_max):
+    budget = TermBudget()
+    for replicas, target in (step.split(">") for step in steps):
+        budget.observe(catalog_pb2.Partition(preferred_leader="b", replicas=[*replicas], target_replicas=[*target]))
+    assert budget.new_terms_max() == new_terms_max
 
 
 @pytest.mark.fast
