@@ -84,11 +84,11 @@ def read_signature(
     path, _, query_string = target.decode("latin-1").partition("?")
     query = query_pairs(query_string)
     presigned = {name[6:]: unquote(value, "latin-1") for name, value in query if name.startswith("X-Amz-")}
-    if "authorization" in headers:
+    if headers.get("authorization", "").startswith("AWS4-"):
         if error := second_signature_error(target):
             raise error
         parts = _from_header(headers)
-    elif presigned.keys() & set(_QUERY_PARAMETERS):
+    elif "Algorithm" in presigned:
         parts = _from_query(presigned)
         query = [pair for pair in query if pair[0] != "X-Amz-Signature"]
     else:

@@ -86,6 +86,9 @@ class Authenticator:
         try:
             signature = self._gate.read(method, path, headers, service)
         except DynamoError as error:
+            if b"?" in path:
+                # botocore's query signer announces an empty body. If one follows anyway, it is not the next request.
+                exchange.keep_alive, exchange.connection.is_ending = False, True
             refuse(error)
             return
 

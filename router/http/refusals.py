@@ -1,6 +1,6 @@
 """Error bodies for requests that the HTTP layer rejects before they reach an operation.
 
-Invariant: `__type` and `message` alone tell a client what was wrong.
+Invariant: in a body, `__type` and `message` alone tell a client what was wrong.
 """
 
 from __future__ import annotations
@@ -15,11 +15,8 @@ HEADERS_TOO_LARGE = (
     b'{"__type":"com.amazon.coral.service#RequestHeaderFieldsTooLargeException",'
     b'"message":"The request header fields exceed the maximum allowed size"}'
 )
-# DynamoDB was observed to send a 413 without a body. This body gives the reason to anyone who inspects the traffic.
-BODY_TOO_LARGE = (
-    b'{"__type":"com.amazon.coral.service#RequestEntityTooLargeException",'
-    b'"message":"The request body exceeds the maximum allowed size"}'
-)
+# As in DynamoDB, a 413 has no body.
+BODY_TOO_LARGE = b""
 TIMED_OUT = (
     b'{"__type":"com.amazon.coral.service#RequestTimeoutException","message":"The request was not completed in time"}'
 )

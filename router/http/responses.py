@@ -109,6 +109,8 @@ class ResponseWriter:
     ) -> bytes:
         """Encode any response. `status` must be in _REASONS. `headers` are extra lines, each ending in CRLF."""
         prefix = _HEAD_PREFIXES[status, content_type, keep_alive]
+        if not body:
+            prefix = prefix.replace(b"Content-Type: %b\r\n" % content_type, b"")
         return b"".join((prefix, self._dated, self._numbers(body), headers, b"\r\n", body))
 
 

@@ -275,7 +275,7 @@ def test_a_body_over_the_limit_is_refused_while_it_is_read(peer: Peer, how: str)
     assert status == 413
     assert peer.server.counts.http_refusals == {413: 1}
     assert headers["connection"] == "close"
-    assert orjson.loads(body)["__type"] == "com.amazon.coral.service#RequestEntityTooLargeException"
+    assert (body, headers.get("content-type")) == (b"", None)
     assert peer.handler.calls == []
     assert peer.server.body_bytes_buffered == 0
     peer.send(b"y" * 5000)

@@ -103,6 +103,7 @@ def swapped(pattern: str, replacement: str) -> bytes:
 
 ERRORS = {
     "no header": (post(BODY), "MissingAuthenticationTokenException: Request is missing Authentication Token"),
+    "another scheme": (swapped("AWS4-HMAC-SHA256", "Basic"), "MissingAuthenticationTokenException"),
     "no signature": (
         swapped(r", Signature=\w+", ""),
         "IncompleteSignatureException: Authorization header requires 'Signature' parameter. (Hashed",
@@ -402,3 +403,10 @@ def test_cached_signature_checks_give_the_same_result_as_fresh_checks(peer) -> N
         accepted += expected is not None
         peer.connection.connection_lost(None)
     assert 400 < accepted < 600
+
+
+def test_a_query_signature_without_its_algorithm_counts_as_none_and_ends_the_connection(peer):
+    peer.send(signed(body=b"", expires_s=60).replace(b"X-Amz-Algorithm", b"Other"))
+    ((status, headers, body),) = peer.responses()
+    assert (status, headers["connection"]) == (400, "close")
+    assert b"MissingAuthenticationTokenException" in body
