@@ -1,7 +1,7 @@
 """Checks JSON types, and builds DynamoDB's SerializationException messages for values of the wrong type.
 
 Except for `check_base64`, typical requests never reach this code, so it favours clarity over speed. The messages come
-from DynamoDB responses recorded by the dynalite test suite.
+from DynamoDB responses recorded by the dynalite test suite. An unexpected JSON array gets an error without a message.
 """
 
 from __future__ import annotations
@@ -13,22 +13,9 @@ from typing import Final
 
 from dynamo.errors import DynamoError, serialization
 
-_MODEL_PACKAGE = "com.amazonaws.dynamodb.v20120810."
-_ATTRIBUTE_VALUE = "AttributeValue"
 STRUCTURE_FOUND = "Start of structure or map found where not expected"
 UNEXPECTED_FIELD = "Unexpected field type"
 UNEXPECTED_VALUE = "Unexpected value type in payload"
-
-# The Java class that DynamoDB's message names when a list is given instead of a scalar.
-_JAVA_CLASS: Final = {
-    "String": "java.lang.String",
-    "Boolean": "java.lang.Boolean",
-    "Integer": "java.lang.Integer",
-    "Long": "java.lang.Long",
-    "Double": "java.lang.Double",
-    "Date": "java.util.Date",
-    "Blob": "java.nio.ByteBuffer",
-}
 
 _BASE64_ALPHABET = frozenset("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/=")
 
@@ -50,7 +37,7 @@ def scalar_error(value: object, kind: str) -> DynamoError:
     if isinstance(value, dict):
         return serialization(STRUCTURE_FOUND)
     if isinstance(value, list):
-        return serialization(f"Unrecognized collection type class {_JAVA_CLASS[kind]}")
+        return serialization()
     if kind == "Blob":
         return serialization("only base-64-encoded strings are convertible to bytes")
     if kind == "Boolean" and isinstance(value, str):
@@ -62,18 +49,14 @@ def list_error(value: object) -> DynamoError:
     return serialization(STRUCTURE_FOUND if isinstance(value, dict) else UNEXPECTED_FIELD)
 
 
-def map_error(value: object, element: str) -> DynamoError:
-    """Return the error for `value` when a map was expected. `element` is a shape name or a qualified Java class."""
-    if isinstance(value, list):
-        name = element if "." in element else _MODEL_PACKAGE + element
-        return serialization(f"Unrecognized collection type java.util.Map<java.lang.String, {name}>")
-    return serialization(UNEXPECTED_FIELD)
+def map_error(value: object) -> DynamoError:
+    return structure_error(value, is_element=False)
 
 
-def structure_error(value: object, shape: str, *, is_element: bool) -> DynamoError:
+def structure_error(value: object, *, is_element: bool) -> DynamoError:
     """Return the error for `value` when a structure was expected. `is_element` is true inside a list or map."""
     if isinstance(value, list):
-        return serialization(f"Unrecognized collection type class {_MODEL_PACKAGE}{shape}")
+        return serialization()
     return serialization(UNEXPECTED_VALUE if is_element else UNEXPECTED_FIELD)
 
 
@@ -108,7 +91,7 @@ def check_base64(text: str) -> None:
 def check_attribute_map(value: object) -> None:
     """Raise SerializationException unless `value` is a map of attribute values with correct JSON types throughout."""
     if not isinstance(value, dict):
-        raise map_error(value, _ATTRIBUTE_VALUE)
+        raise map_error(value)
     _check_map(value, 1)
 
 
@@ -117,7 +100,7 @@ def check_attribute_value(value: object, level: int = 1, *, is_element: bool = T
     if value is None or level > _CHECKED_LEVELS_MAX:
         return
     if not isinstance(value, dict):
-        raise structure_error(value, _ATTRIBUTE_VALUE, is_element=is_element)
+        raise structure_error(value, is_element=is_element)
     for kind, inner in value.items():
         if inner is None:
             continue
@@ -136,7 +119,7 @@ def check_attribute_value(value: object, level: int = 1, *, is_element: bool = T
                 check_attribute_value(element, level + 1)
         elif kind == "M":
             if not isinstance(inner, dict):
-                raise map_error(inner, _ATTRIBUTE_VALUE)
+                raise map_error(inner)
             _check_map(inner, level + 1)
 
 

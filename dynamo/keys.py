@@ -224,13 +224,17 @@ def _encode_sort(attribute: KeyAttribute, text: str) -> bytes:
     return raw
 
 
+def empty_key(attribute: KeyAttribute) -> DynamoError:
+    kind = "string" if attribute.type == "S" else "binary"
+    return validation(
+        "One or more parameter values are not valid. The AttributeValue for a key attribute cannot contain an "
+        f"empty {kind} value. Key: {attribute.name}"
+    )
+
+
 def _raw_bytes(attribute: KeyAttribute, text: str) -> bytes:
     if not text:
-        kind = "string" if attribute.type == "S" else "binary"
-        raise validation(
-            "One or more parameter values are not valid. The AttributeValue for a key attribute cannot contain an "
-            f"empty {kind} value. Key: {attribute.name}"
-        )
+        raise empty_key(attribute)
     return text.encode() if attribute.type == "S" else a2b_base64(text)
 
 

@@ -31,10 +31,6 @@ encode_item: Final[Callable[[Item], bytes]] = orjson.dumps
 # A name of up to this many characters always fits (4 bytes per character at most), so it need not be encoded.
 _SURELY_SHORT_CHARACTERS = ATTRIBUTE_NAME_BYTES_MAX // 4
 
-# The nesting level of a top-level value. Operands start at 0 because they may nest one level deeper than attributes.
-_ATTRIBUTE_LEVEL = 1
-_OPERAND_LEVEL = 0
-
 _EMPTY = "Supplied AttributeValue is empty, must contain exactly one of the supported datatypes"
 _SEVERAL = (
     "Supplied AttributeValue has more than one datatypes set, must contain exactly one of the supported datatypes"
@@ -49,13 +45,12 @@ def decode_item(encoded: bytes) -> Item:
     return item
 
 
-def canonical_item(raw: object, *, are_operands: bool = False) -> Item:
+def canonical_item(raw: object) -> Item:
     """Validate a parsed JSON map of attribute values, canonicalise it in place, and return it.
 
-    `are_operands` allows one more level of nesting. Raises SerializationException for a wrong JSON type anywhere in
-    the map, or else ValidationException. `raw` must not be used after an error.
+    Raises SerializationException for a wrong JSON type anywhere in the map, or else ValidationException. `raw` must
+    not be used after an error.
     """
-    level = _OPERAND_LEVEL if are_operands else _ATTRIBUTE_LEVEL
     if type(raw) is not dict:
         check_attribute_map(raw)
         raise AssertionError("check_attribute_map accepts dictionaries only")
@@ -73,7 +68,7 @@ def canonical_item(raw: object, *, are_operands: bool = False) -> Item:
                     if number is not inner:
                         value["N"] = number
                     continue
-            replaced = _canonical(value, level)
+            replaced = _canonical(value, 1)
             if replaced is not value:
                 raw[name] = replaced
     except DynamoError as error:
@@ -81,14 +76,13 @@ def canonical_item(raw: object, *, are_operands: bool = False) -> Item:
     return raw
 
 
-def canonical_value(value: object, *, is_operand: bool = False) -> AttributeValue:
+def canonical_value(value: object) -> AttributeValue:
     """Validate and canonicalise one parsed JSON attribute value, in place where possible.
 
-    `is_operand` means that the value is compared with items rather than stored. Raises the same errors as
-    `canonical_item`, and `value` must not be used after an error.
+    Raises the same errors as `canonical_item`, and `value` must not be used after an error.
     """
     try:
-        return _canonical(value, _OPERAND_LEVEL if is_operand else _ATTRIBUTE_LEVEL)
+        return _canonical(value, 1)
     except DynamoError:
         check_attribute_value(value)
         raise

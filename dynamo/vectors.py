@@ -18,8 +18,8 @@ from operator import itemgetter
 from typing import Final
 
 from dynamo.keys import KeyAttribute
-from dynamo.records import RECORD_HEAD_BYTES, encode_record
-from dynamo.values import AttributeValue, Item, item_size
+from dynamo.records import RECORD_HEAD_BYTES, encode_record, record_json, record_size
+from dynamo.values import AttributeValue, Item, decode_item, item_size
 
 FLOAT_BYTES: Final = 4
 FLOAT_MAX: Final = 3.4028235e38
@@ -90,6 +90,13 @@ def packed_item_size(item: Item, dimensions: Mapping[str, int]) -> int:
     vectors = {name: count for name, count in dimensions.items() if _is_vector(item.get(name, {}), count)}
     others = item_size({name: value for name, value in item.items() if name not in vectors})
     return others + sum(len(name.encode()) + FLOAT_BYTES * count for name, count in vectors.items())
+
+
+def billed_size(record: bytes, dimensions: Mapping[str, int]) -> int:
+    """Return the size for which a read of `record` is charged, which is 0 if it is empty."""
+    if not record:
+        return 0
+    return packed_item_size(decode_item(record_json(record)), dimensions) if dimensions else record_size(record)
 
 
 def _is_vector(value: AttributeValue, dimensions: int) -> bool:

@@ -1,7 +1,7 @@
 """Validation messages that depend on the operation.
 
 DynamoDB replaced its request validation during 2026, one operation at a time. Code that all operations share raises the
-older message; Scan and the operations in `_PREFIXES` pass their request errors through `reworded`.
+older message; the operations in `_PREFIXES` pass their request errors through `reworded`.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ ONE_ERROR: Final = "1 validation error detected: "
 
 _PREFIXES: Final = {
     **dict.fromkeys((b"PutItem", b"UpdateItem", b"DeleteItem"), ONE_ERROR),
-    **dict.fromkeys((b"GetItem", b"BatchGetItem", b"Query", b"TransactGetItems", b"TransactWriteItems"), ""),
+    **dict.fromkeys((b"GetItem", b"BatchGetItem", b"Query", b"Scan", b"TransactGetItems", b"TransactWriteItems"), ""),
 }
 
 
@@ -29,13 +29,6 @@ class TwoWordings(DynamoError):
         self.newer = newer
 
 
-class BadCombination(TwoWordings):
-    """A ValidationException for parameters that exclude or require each other. Scan prefixes only these errors."""
-
-    def __init__(self, message: str, older_ending: str = "") -> None:
-        super().__init__(message + older_ending, message)
-
-
 def newer_text(error: DynamoError) -> str | None:
     """Return the message that DynamoDB has used for an error since 2026, or None if it still uses the older one."""
     return error.newer if isinstance(error, TwoWordings) else error.message
@@ -46,8 +39,6 @@ def reworded(error: DynamoError, target: bytes) -> DynamoError:
 
     Do not use this for errors that depend on the table, the item or the item's size. DynamoDB never prefixes those.
     """
-    if isinstance(error, BadCombination) and target.endswith(b".Scan"):
-        return validation(f"{ONE_ERROR}{error.newer}")
     prefix, text = _PREFIXES.get(target.rpartition(b".")[2]), newer_text(error)
     if prefix is None or text is None or error.code != "ValidationException":
         return error

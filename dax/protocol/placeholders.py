@@ -43,7 +43,7 @@ class Placeholders:
     def value_token(self, item: Any) -> Token:
         """The token of a decoded value. Equal values get the same token."""
         try:
-            value = canonical_value(json_value(item), is_operand=True)
+            value = canonical_value(json_value(item))
         except DynamoError:
             # The engine reports the invalid value, with the operation's own message.
             value = json_value(item)

@@ -51,6 +51,7 @@ _VALUE_PLACEHOLDER = re.compile(r":[A-Za-z0-9_]+")
 _NO_NAMES: Mapping[str, str] = {}
 _NO_VALUES: Item = {}
 
+VALID_TYPES = "{S,SS,N,NS,B,BS,BOOL,NULL,L,M}"
 _ATTRIBUTE_TYPES = frozenset({"S", "N", "B", "SS", "NS", "BS", "BOOL", "NULL", "L", "M"})
 _ORDERED_TYPES = frozenset({"S", "N", "B"})
 _ORDERING = frozenset({"<", "<=", ">", ">="})
@@ -173,14 +174,14 @@ def check_values_map(values: Item) -> None:
 def _check_placeholder(parameter: str, syntax: re.Pattern[str], placeholder: str) -> None:
     # Fast path for placeholders of only letters and digits. The regular expression takes five times as long.
     usual = placeholder[:1] == syntax.pattern[:1] and placeholder[1:].isalnum() and placeholder.isascii()
-    if not usual and not syntax.fullmatch(placeholder):
-        raise validation(f'{parameter} contains invalid key: Syntax error; key: "{placeholder}"')
     # A valid placeholder is ASCII, so its length is its size in bytes.
     if len(placeholder) > EXPRESSION_PLACEHOLDER_BYTES_MAX:
         raise validation(
             f"{parameter} contains invalid key: The expression attribute map contains a key that is too long; "
             f"size of key: {len(placeholder)}"
         )
+    if not usual and not syntax.fullmatch(placeholder):
+        raise validation(f'{parameter} contains invalid key: Syntax error; key: "{placeholder}"')
 
 
 def _check_unused(parameter: str, defined: Iterable[str], used: Sequence[frozenset[str]]) -> None:
@@ -297,7 +298,7 @@ def _check_attribute_type(call: Call, parameter: str, values: Item) -> None:
     if wanted not in _ATTRIBUTE_TYPES:
         raise invalid_expression(
             parameter,
-            f"Invalid attribute type name found; type: {wanted}, valid types: {{B,NULL,SS,BOOL,L,BS,N,NS,S,M}}",
+            f"Invalid attribute type name found; type: {wanted}, valid types: {VALID_TYPES}",
         )
 
 
@@ -369,7 +370,7 @@ def _check_update(update: Update, names: Mapping[str, str], values: Item) -> Non
             raise invalid_expression(
                 UPDATE,
                 "Incorrect operand type for operator or function; "
-                f"operator: {operator}, operand type: {_LONG_TYPE_NAMES[type_name]}",
+                f"operator: {operator}, operand type: {_LONG_TYPE_NAMES[type_name]}, typeSet: ALLOWED_FOR_ADD_OPERAND",
             )
     for call in update.calls:
         if len(call.arguments) != FUNCTION_OPERANDS[call.function]:

@@ -82,7 +82,10 @@ def bind(statement: Statement, parameters: list[Any]) -> Item:
         for index, parameter in enumerate(parameters):
             # Copy the value, because `written_number` needs the original each time the statement is authorized.
             copied = parameter.copy() if type(parameter) is dict else parameter
-            values[parameter_placeholder(index)] = canonical_value(copied)
+            try:
+                values[parameter_placeholder(index)] = canonical_value(copied)
+            except DynamoError as error:
+                raise unprefixed(error) from error
     try:
         _check(statement, values)
     except DynamoError as error:

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from dynamo.errors import DynamoError, validation
 from dynamo.expressions import nodes as native
 from dynamo.expressions import parse_condition, parse_update
+from dynamo.expressions.check import VALID_TYPES
 from dynamo.limits import TABLE_NAME_CHARACTERS_MAX, TABLE_NAME_CHARACTERS_MIN
 from dynamo.partiql import nodes as tree
 from dynamo.partiql.conditions import ConditionCompiler
@@ -41,10 +42,15 @@ _RETURN_VALUES = {
 
 
 def unprefixed(error: DynamoError) -> DynamoError:
-    """Remove a prefix such as `Invalid FilterExpression: ` from an error. PartiQL errors do not have it."""
+    """Remove a prefix such as `Invalid FilterExpression: ` from an error. PartiQL errors do not have it.
+
+    The error for a value that is nested too deeply loses its explanation instead, and types are in another order.
+    """
     opening, colon, detail = error.message.partition(": ")
+    if opening == "Nesting Levels have exceeded supported limits":
+        return validation(opening)
     if colon and opening.startswith("Invalid ") and opening.endswith("Expression"):
-        return validation(detail)
+        return validation(detail.replace(VALID_TYPES, "{N,BS,L,B,NULL,M,S,SS,NS,BOOL}"))
     return error
 
 
@@ -76,7 +82,13 @@ class StatementCompiler:
 
     def _select(self, statement: tree.SelectTree, table: str) -> Select:
         names = statement.source.names
-        columns = self._columns(statement.projection)
+        columns, columns_error = None, ""
+        try:
+            columns = self._columns(statement.projection)
+        except DynamoError as error:
+            if len(names) == 1:
+                raise
+            columns_error = error.message
         return Select(
             text=self._text,
             table=table,
@@ -85,6 +97,7 @@ class StatementCompiler:
             literals=self._conditions.literals,
             index=names[1] if len(names) > 1 else None,
             columns=columns,
+            columns_error=columns_error,
             order=tuple(_order(term) for term in statement.order),
         )
 

@@ -33,6 +33,8 @@ _CONDITION_OPERATORS = frozenset({*_COMPARATORS, "and", "or", "not", "between", 
 _FUNCTIONS = frozenset({"attribute_exists", "attribute_not_exists", "attribute_type", "begins_with", "contains"})
 # Compiling `condition = operand` duplicates the condition, so chaining such comparisons causes exponential growth.
 _DOUBLINGS_MAX = 4
+# DynamoDB's names for unsupported types, where they have been recorded.
+_TYPE_CLASSES = {"int4": "Integer4Type", "integer4": "Integer4Type"}
 _UNSUPPORTED_TYPE = (
     "Unsupported data type for IS operator: {}. Supported data types are "
     "[MISSING, NULL, BOOLEAN, BLOB, STRING, NUMERIC, STRUCT, TUPLE, LIST]"
@@ -176,7 +178,8 @@ class ConditionCompiler:
             raise validation("The left hand side argument to IS must be a Variable Reference, Literal, or Path")
         kind = TYPE_NAMES.get(type_name)
         if kind is None:
-            raise validation(_UNSUPPORTED_TYPE.format(type_name.upper()))
+            shown = _TYPE_CLASSES.get(type_name, type_name.upper())
+            raise located(_UNSUPPORTED_TYPE.format(shown), self.text, subject.start, subject.length)
         operand = self.operand(subject)
         if kind == "MISSING":
             return Call("attribute_not_exists", (operand,))

@@ -10,7 +10,7 @@ from collections.abc import Collection
 from typing import NoReturn
 
 from dynamo.errors import DynamoError, validation
-from dynamo.partiql.error_texts import TOO_DEEP, malformed
+from dynamo.partiql.error_texts import TOO_DEEP, located, malformed
 from dynamo.partiql.keywords import FUNCTION_KEYWORDS, TYPE_NAMES
 from dynamo.partiql.lexer import Token, TokenKind, tokenize
 from dynamo.partiql.nodes import (
@@ -275,7 +275,7 @@ class ExpressionParser:
             items = self._items("]", "right bracket")
             return Sequence("list", items, start=token.start, length=1, depth=_depth_above(items))
         if token.text == "<<":
-            items = self._items(">>", "right double angle bracket")
+            items = self._items(">>", "RIGHT_DOUBLE_ANGLE_BRACKET")
             return Sequence("bag", items, start=token.start, length=2, depth=_depth_above(items))
         if token.text == "{":
             return self._struct(token)
@@ -285,7 +285,7 @@ class ExpressionParser:
         members: list[tuple[Expression, Expression]] = []
         while not self.take("}"):
             if members:
-                self.expect(",", "comma")
+                self.expect(",", "RIGHT_CURLY")
             key = self.expression()
             self.expect(":", "colon")
             members.append((key, self.expression()))
@@ -325,11 +325,12 @@ class ExpressionParser:
         if isinstance(inner, Literal):
             if inner.kind == "S":
                 return inner.text
-            if inner.kind == "N" and inner.text.isdigit():
+            if inner.kind == "N" and inner.text.removeprefix("-").isdigit():
                 digits = inner.text.lstrip("0") or "0"
-                if len(digits) <= _LIST_INDEX_DIGITS_MAX and int(digits) <= _LIST_INDEX_MAX:
+                if len(digits) <= _LIST_INDEX_DIGITS_MAX and 0 <= int(digits) <= _LIST_INDEX_MAX:
                     return int(digits)
-                self.defer_error(validation(f"List index is not within the allowable range; index: [{inner.text}]"))
+                message = f"List index is not within the allowable range; index: [{inner.text}]"
+                self.defer_error(located(message, self.text, inner.start, inner.length))
                 return None
         self.defer_error(validation("Unexpected path component"))
         return None

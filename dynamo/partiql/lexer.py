@@ -42,7 +42,7 @@ _WORD_OPERATORS = frozenset({"and", "or", "is", "in", "between", "like", "union"
 _TOKEN = re.compile(
     r"(?P<SPACE>[ \t\r\n\f\v]+|--[^\n]*|/\*.*?\*/)"
     r"|(?P<WORD>[A-Za-z_$][A-Za-z0-9_$]*)"
-    r"|(?P<NUMBER>(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?)"
+    r"|(?P<NUMBER>(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]*)?)"
     r"|(?P<STRING>'(?:[^']|'')*')"
     r"|(?P<QUOTED>\"(?:[^\"]|\"\")*\")"
     r"|(?P<ION>`[^`]*`)"
@@ -91,9 +91,9 @@ def _token(group: str, raw: str, start: int, end: int) -> Token:
 
 
 def _check_number(raw: str) -> None:
-    mantissa, _, exponent_text = raw.lower().partition("e")
+    mantissa, has_exponent, exponent_text = raw.lower().partition("e")
     digits = exponent_text.lstrip("+-0")
-    if len(digits) > len(str(_INT32_MAX)):
+    if (has_exponent and not raw[-1].isdigit()) or len(digits) > len(str(_INT32_MAX)):
         raise malformed("")
     exponent = int(digits or "0") * (-1 if exponent_text.startswith("-") else 1)
     scale = len(mantissa.partition(".")[2]) - exponent

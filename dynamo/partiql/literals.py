@@ -53,7 +53,10 @@ def _value(expression: Expression, text: str, path: str, level: int) -> Attribut
             return _bag(items, path)
         case Struct():
             return {"M": struct_members(expression, text, path, level)}
-    name = expression.name if isinstance(expression, Call) else _TYPE_NAMES.get(type(expression), "NAry")
+        case Call(name=name) | Path(elements=(str() as name,)):
+            pass
+        case _:
+            name = _TYPE_NAMES.get(type(expression), "NAry")
     raise located(f"Unsupported data type: {name} under key {path}", text, expression.start, expression.length)
 
 

@@ -39,6 +39,7 @@ from dynamo.partiql.nodes import (
 )
 
 _LEFTOVER = "Unexpected token after expression"
+_SECOND_STATEMENT = "Unexpected token after semicolon. (Only one query is allowed.)"
 _SOURCE_NAMES_MAX = 2
 _DML_SOURCE = "FROM clause may only contain a single table name in data manipulation statements"
 _MULTIPLE_INSERT = (
@@ -67,9 +68,9 @@ class StatementParser(ExpressionParser):
     def parse(self) -> StatementTree:
         """Return the syntax tree. Raises ValidationException."""
         tree = self._statement()
-        self.take(";")
+        has_semicolon = self.take(";")
         if self.peek().kind is not TokenKind.END:
-            raise malformed(_LEFTOVER)
+            raise malformed(_SECOND_STATEMENT if has_semicolon else _LEFTOVER)
         if self.deferred_error is not None:
             raise self.deferred_error
         assert tree is not None, "an invalid statement defers an error"
@@ -88,8 +89,12 @@ class StatementParser(ExpressionParser):
             return self._from_first_update()
         if self.at_word("exists") and self.at_word("select", 2):
             return self._exists()
-        expression = self.expression()
-        name = _EXPRESSION_NAMES.get(type(expression), "NAry")
+        if self.at_word("table", 1) and (self.at_word("create") or self.at_word("drop")):
+            name = f"{self.advance().text.capitalize()}Table"
+            self.advance()
+            self._simple_source()
+        else:
+            name = _EXPRESSION_NAMES.get(type(self.expression()), "NAry")
         self.defer_error(validation(f"Unsupported operation: {name}"))
         return None
 
@@ -118,7 +123,7 @@ class StatementParser(ExpressionParser):
             self.take_word("all")
         projection = self._projection()
         if not self.take_word("from"):
-            raise malformed("Expected FROM")
+            raise malformed("Expected FROM after SELECT list")
         source = self._select_source()
         where = self.expression() if self.take_word("where") else None
         self._unsupported_clause("group", "GROUP BY", by=True)
@@ -193,9 +198,10 @@ class StatementParser(ExpressionParser):
     def _insert(self) -> InsertTree:
         if not self.take_word("into"):
             raise malformed("Expected INTO")
+        table = self.peek()
         source = self._simple_source()
         if len(source.names) > 1:
-            self.defer_error(validation(_DML_SOURCE))
+            self.defer_error(located(_DML_SOURCE, self.text, table.start, table.end - table.start))
         if self.take_word("value"):
             value = self.expression()
         elif self.peek().kind in (TokenKind.IDENTIFIER, TokenKind.QUOTED):

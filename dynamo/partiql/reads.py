@@ -33,6 +33,7 @@ from dynamo.partiql.error_texts import (
 )
 from dynamo.partiql.rendering import Renderer
 from dynamo.partiql.statements import Column, Select
+from dynamo.queries.filters import unprojected_filter
 from dynamo.values import Item
 
 # The cache holds one template per combination of statement and key schema.
@@ -162,6 +163,8 @@ class _SelectPlanner:
         else:
             if len(index.partition) > 1 or len(index.sort) > 1:
                 raise validation(MULTIPLE_KEY_ATTRIBUTES)
+            if select.columns_error:
+                raise validation(select.columns_error)
             self._partition, self._sort = index.partition[0], index.sort[0] if index.sort else None
 
     def plan(self, *, consistent: bool, single_item: bool) -> SelectPlan:
@@ -208,10 +211,7 @@ class _SelectPlanner:
             ]
             if not missing:
                 return
-        raise invalid_parameter(
-            f"Secondary index {self._index.name} does not project one or more filter attributes: "
-            f"[{', '.join(_hash_set_order(missing))}]"
-        )
+        raise unprojected_filter(self._index.name, missing)
 
     def _find_branches(self, where: ConditionNode) -> list[Branch] | None:
         return BranchFinder(self._partition, self._sort, self._values).find(where)
@@ -349,19 +349,3 @@ def select_columns(item: Item, columns: tuple[Column, ...]) -> Item:
         else:
             row[column.name] = value
     return row
-
-
-def _hash_set_order(names: list[str]) -> list[str]:
-    """Sort names in the iteration order of a Java HashSet, which is how DynamoDB's error message lists them."""
-    buckets = 16
-    while len(names) > buckets * 3 // 4:
-        buckets *= 2
-
-    def bucket(name: str) -> int:
-        code = 0
-        units = name.encode("utf-16-be")
-        for at in range(0, len(units), 2):
-            code = (code * 31 + int.from_bytes(units[at : at + 2], "big")) & 0xFFFFFFFF
-        return (code ^ (code >> 16)) & (buckets - 1)
-
-    return sorted(names, key=bucket)

@@ -70,6 +70,8 @@ class Select(Statement):
 
     index: str | None
     columns: tuple[Column, ...] | None
+    # Why the columns of an index are invalid. DynamoDB first checks that the index supports PartiQL.
+    columns_error: str
     order: tuple[Order, ...]
 
 

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from dynamo.errors import validation
+from dynamo.errors import DynamoError, invalid_parameter, validation
 from dynamo.expressions.compiled import Condition
 from dynamo.expressions.nodes import Path
 from dynamo.indexes import IndexDefinition, IndexKind
 from dynamo.keys import KeySchema
 from dynamo.queries.layout import KeyLayout
+from dynamo.requests.quoting import as_java_set
 
 FILTER = "FilterExpression"
 
@@ -29,13 +30,28 @@ def check_filter_keys(condition: Condition, names: Mapping[str, str] | None, lay
             )
 
 
+def check_filter_is_projected(condition: Condition, names: Mapping[str, str] | None, layout: KeyLayout) -> None:
+    """Raise ValidationException if a Query's filter refers to an attribute that the queried index does not project."""
+    if layout.index is None or (held := layout.index.projected_names) is None:
+        return
+    heads = dict.fromkeys(_head(path, names or {}) for path in condition.paths)
+    if missing := [name for name in heads if name not in held]:
+        raise unprojected_filter(layout.index.name, missing)
+
+
+def unprojected_filter(index_name: str, missing: Iterable[str]) -> DynamoError:
+    return invalid_parameter(
+        f"Secondary index {index_name} does not project one or more filter attributes: {as_java_set(missing)}"
+    )
+
+
 def check_key_paths(
     paths: Iterable[Path],
     names: Mapping[str, str] | None,
     table_key: KeySchema,
     indexes: Iterable[IndexDefinition],
 ) -> None:
-    """Raise ValidationException if a path descends into a key attribute of the table or of any of its indexes."""
+    """Raise ValidationException if a path descends into a key attribute of the table or of one of `indexes`."""
     nested = {_head(path, names or {}) for path in paths if len(path.elements) > 1}
     if not nested:
         return

@@ -22,7 +22,6 @@ from dynamo.expressions.nodes import (
     Call,
     Comparison,
     ConditionNode,
-    In,
     Not,
     Operand,
     Or,
@@ -37,6 +36,7 @@ from dynamo.values import AttributeValue, Item
 
 KEY_CONDITION: Final = "KeyConditionExpression"
 _INVALID: Final = f"Invalid {KEY_CONDITION}: "
+_INVALID_OPERATOR: Final = f"{_INVALID}Invalid operator used in KeyConditionExpression"
 
 SortOperator = Literal["=", "<", "<=", ">", ">=", "BETWEEN", "begins_with"]
 
@@ -169,7 +169,7 @@ def _has_non_key_condition(conditions: KeyConditions, layout: KeyLayout) -> bool
 
 def _check_operator_and_types(attribute: KeyAttribute, condition: AttributeCondition) -> None:
     if condition.operator not in _INDEXABLE:
-        raise validation("Attempted conditional constraint is not an indexable operation")
+        raise invalid_parameter("Attempted conditional constraint is not an indexable operation")
     for value in condition.values:
         if attribute.type not in value:
             raise invalid_parameter("Condition parameter type does not match schema type")
@@ -248,11 +248,11 @@ def _collect(condition: Condition, clauses: list[_Clause]) -> None:
     for part in node.parts if isinstance(node, And) else (node,):
         # The parser flattens nested ANDs.
         if isinstance(part, Or | Not):
-            raise _operator_error("OR" if isinstance(part, Or) else "NOT")
+            raise _KeyConditionError(_INVALID_OPERATOR)
         assert not isinstance(part, And), "conditions under an AND are flat"
         clauses.append(_clause(part))
     if condition.negates:
-        raise _operator_error("NOT")
+        raise _KeyConditionError(_INVALID_OPERATOR)
 
 
 def _clause(node: SimpleCondition) -> _Clause:
@@ -281,18 +281,13 @@ def _clause(node: SimpleCondition) -> _Clause:
 
 def _operator(node: SimpleCondition) -> str:
     """Return the operator of a condition. Raises _KeyConditionError if a key condition cannot use it."""
-    if isinstance(node, Comparison):
-        if node.operator == "<>":
-            raise _operator_error("<>")
+    if isinstance(node, Comparison) and node.operator != "<>":
         return node.operator
-    if isinstance(node, In):
-        raise _operator_error("IN")
     if isinstance(node, Between):
         _require_path_first("BETWEEN", node.subject)
         return "BETWEEN"
-    assert isinstance(node, Call), "every simple condition is handled"
-    if node.function != "begins_with":
-        raise _operator_error(node.function)
+    if not isinstance(node, Call) or node.function != "begins_with":
+        raise _KeyConditionError(_INVALID_OPERATOR)
     _require_path_first("begins_with", node.arguments[0])
     return "begins_with"
 
@@ -300,10 +295,6 @@ def _operator(node: SimpleCondition) -> str:
 def _require_path_first(operator: str, operand: Operand) -> None:
     if not isinstance(operand, Path):
         raise _condition_error(f"{operator} operator must have the key attribute as its first operand")
-
-
-def _operator_error(operator: str) -> _KeyConditionError:
-    return _KeyConditionError(f"Invalid operator used in KeyConditionExpression: {operator}")
 
 
 def _condition_error(detail: str) -> _KeyConditionError:

@@ -19,7 +19,6 @@ from dynamo.expressions.translations import write_condition, write_lines
 from dynamo.limits import LEGACY_ATTRIBUTES_MAX, LEGACY_LISTED_VALUES_MAX
 from dynamo.queries.key_conditions import AttributeCondition, KeyConditions
 from dynamo.values import AttributeValue, Item, canonical_value, check_name, compare_values
-from dynamo.wording import BadCombination
 
 # The minimum and maximum number of arguments of each comparison operator.
 _ONE: Final = (1, 1)
@@ -177,7 +176,7 @@ def _existence(attribute: str, listed: Any, single: Any, exists: bool | None) ->
 
 
 def _operands(raw: Iterable[Any] | None) -> list[AttributeValue]:
-    return [canonical_value(value, is_operand=True) for value in raw or ()]
+    return [canonical_value(value) for value in raw or ()]
 
 
 def _check_arguments(operator: str, values: list[AttributeValue]) -> None:
@@ -191,7 +190,7 @@ def _check_arguments(operator: str, values: list[AttributeValue]) -> None:
     if kinds and allowed is not None and kinds[0] not in allowed:
         raise invalid_parameter(f"ComparisonOperator {operator} is not valid for {kinds[0]} AttributeValue type")
     if operator == "BETWEEN" and (compare_values(values[0], values[1]) or 0) > 0:
-        raise validation(
+        raise invalid_parameter(
             "The BETWEEN condition was provided a range where the lower bound is greater than the upper bound"
         )
 
@@ -200,7 +199,7 @@ def _condition(
     checked: Mapping[str, tuple[str, list[AttributeValue]]], conditional_operator: str | None
 ) -> Translated | None:
     if conditional_operator is not None and len(checked) < 2:
-        raise BadCombination(
+        raise validation(
             "ConditionalOperator can only be used when Filter or Expected has two or more elements"
             if checked
             else "ConditionalOperator cannot be used without Filter or Expected"

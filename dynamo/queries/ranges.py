@@ -9,9 +9,9 @@ from __future__ import annotations
 from binascii import a2b_base64
 from typing import Final, NamedTuple
 
-from dynamo.errors import invalid_parameter, validation
+from dynamo.errors import invalid_parameter
 from dynamo.indexes import KeyFault, key_fault
-from dynamo.keys import PARTITION_HASH_BYTES, KeyAttribute, KeySchema, delimited, escape
+from dynamo.keys import PARTITION_HASH_BYTES, KeyAttribute, KeySchema, delimited, empty_key, escape
 from dynamo.limits import PARTITION_KEY_BYTES_MAX, SORT_KEY_BYTES_MAX
 from dynamo.numbers import sort_bytes
 from dynamo.queries.key_conditions import KeyCondition, SortCondition
@@ -79,11 +79,7 @@ def require_key_value(attribute: KeyAttribute, value: AttributeValue, *, partiti
     """Raise ValidationException, with PutItem's messages, if a key value of the right type is empty or too long."""
     fault = key_fault(attribute, value, PARTITION_KEY_BYTES_MAX if partition else SORT_KEY_BYTES_MAX)
     if fault is KeyFault.EMPTY:
-        kind = "string" if attribute.type == "S" else "binary"
-        raise validation(
-            "One or more parameter values are not valid. The AttributeValue for a key attribute cannot contain an "
-            f"empty {kind} value. Key: {attribute.name}"
-        )
+        raise empty_key(attribute)
     if fault is KeyFault.TOO_LONG and partition:
         # DynamoDB's message also lacks the space after "of".
         raise invalid_parameter(

@@ -7,11 +7,12 @@ checks the conditions and the start key together, one attribute at a time.
 from __future__ import annotations
 
 from binascii import a2b_base64
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from dynamo.errors import DynamoError, validation
-from dynamo.keys import partition_hash
+from dynamo.indexes import IndexDefinition
+from dynamo.keys import empty_key, partition_hash
 from dynamo.queries.key_conditions import (
     KeyCondition,
     KeyConditions,
@@ -21,8 +22,9 @@ from dynamo.queries.key_conditions import (
 from dynamo.queries.layout import KeyLayout
 from dynamo.queries.ranges import KeyRange, range_of, require_key_value, segment_range, start_after
 from dynamo.queries.selection import check_all_attributes
+from dynamo.requests.index_keys import empty_index_key
 from dynamo.values import AttributeValue, Item, canonical_item, compare_values
-from dynamo.wording import BadCombination, newer_text
+from dynamo.wording import TwoWordings, newer_text
 
 _INVALID: Final = "The provided starting key is invalid"
 _OUTSIDE: Final = "The provided starting key is outside query boundaries based on provided conditions"
@@ -40,6 +42,17 @@ _ORDER_TESTS: Final[Mapping[str, Callable[[int], bool]]] = {
     ">=": lambda order: order >= 0,
 }
 
+# DynamoDB detects these errors while it deserialises the key, so their messages lack the "starting key" prefix.
+_UNPREFIXED: Final = (
+    "One or more parameter values were invalid: An number set",
+    "One or more parameter values were invalid: Input collection",
+    "Input collection",
+    "The parameter cannot be converted",
+    "Number overflow",
+    "Number underflow",
+    "Attempting to store more than",
+)
+
 
 def canonical_start_key(raw: object) -> Item:
     """Validate a request's ExclusiveStartKey and canonicalise it in place. This does not need the table.
@@ -49,9 +62,9 @@ def canonical_start_key(raw: object) -> Item:
     try:
         return canonical_item(raw)
     except DynamoError as error:
-        if error.code != "ValidationException":
+        if error.code != "ValidationException" or error.message.startswith(_UNPREFIXED):
             raise
-        raise validation(newer_text(error) or f"{_INVALID}: {error.message}") from error
+        raise TwoWordings(f"{_INVALID}: {error.message}", newer_text(error)) from error
 
 
 def query_range(
@@ -67,6 +80,7 @@ def query_range(
         return range_of(condition, layout)
     if any(attribute.type not in start_key.get(attribute.name, ()) for attribute in layout.table_key.attributes):
         raise validation(_INVALID)
+    _check_not_empty(layout, start_key, None)
     entry_key = entry_key_of(layout, start_key)
     if layout.index is None and not layout.sort:
         # Without a sort key, a Query returns at most one row and never a LastEvaluatedKey, so no start key is valid.
@@ -82,11 +96,13 @@ def scan_range(
     segment: int | None = None,
     total_segments: int | None = None,
     select: str | None = None,
+    indexes: Sequence[IndexDefinition] = (),
 ) -> KeyRange:
     """Return the range that a Scan reads across all partitions: its segment of the ring, after any start key.
 
     Raises ValidationException. `select` is validated here to match DynamoDB's order of errors: the start key's names
-    and types come first, then an unsupported ALL_ATTRIBUTES, then the other checks of the start key.
+    and types come first, then an unsupported ALL_ATTRIBUTES, then the other checks of the start key. `indexes` are
+    those of the table.
     """
     if start_key is not None:
         _check_names_and_types(layout, start_key)
@@ -96,23 +112,33 @@ def scan_range(
         scanned = segment_range(segment, total_segments)
     if start_key is None:
         return scanned
+    # DynamoDB blames an index whenever the table has one, even for the table's own key.
+    _check_not_empty(layout, start_key, layout.index or next(iter(indexes), None))
     entry_key = entry_key_of(layout, start_key)
     ring_hash = partition_hash(entry_key)
     if ring_hash < scanned.start or (scanned.end and ring_hash >= scanned.end):
-        raise validation(_INVALID)
+        raise _invalid(
+            "Invalid ExclusiveStartKey. Please use ExclusiveStartKey with correct Segment. "
+            f"TotalSegments: {total_segments} Segment: {segment}"
+        )
     return start_after(scanned, entry_key, backward=False)
 
 
 def _check_names_and_types(layout: KeyLayout, start_key: Item) -> None:
     """Check the attributes of a Scan's start key. For a table, `entry_key_of` checks their types later."""
-    if layout.index is None:
-        if len(start_key) != len(layout.key_names):
-            raise validation(_INVALID)
-    elif start_key.keys() != set(layout.key_names) or any(
+    if start_key.keys() != set(layout.key_names):
+        raise validation(_INVALID)
+    if layout.index is not None and any(
         attribute.type not in start_key[attribute.name]
         for attribute in (*layout.attributes, *layout.table_key.attributes)
     ):
         raise validation(_INVALID)
+
+
+def _check_not_empty(layout: KeyLayout, start_key: Item, blamed: IndexDefinition | None) -> None:
+    for attribute in (*layout.attributes, *layout.table_key.attributes):
+        if start_key[attribute.name].get(attribute.type) == "":
+            raise empty_key(attribute) if blamed is None else empty_index_key(blamed, attribute)
 
 
 def check_segments(segment: int | None, total_segments: int | None) -> None:
@@ -120,20 +146,17 @@ def check_segments(segment: int | None, total_segments: int | None) -> None:
     if segment is None and total_segments is None:
         return
     if total_segments is None:
-        raise BadCombination(
+        raise validation(
             "The TotalSegments parameter is required but was not present in the request when Segment parameter is "
             "present"
         )
     if segment is None:
-        raise BadCombination(
+        raise validation(
             "The Segment parameter is required but was not present in the request when parameter TotalSegments is "
             "present"
         )
     if segment >= total_segments:
-        raise BadCombination(
-            "The Segment parameter is zero-based and must be less than parameter TotalSegments: "
-            f"Segment: {segment} is not less than TotalSegments: {total_segments}"
-        )
+        raise validation("The Segment parameter is zero-based and must be less than parameter TotalSegments")
 
 
 def entry_key_of(layout: KeyLayout, start_key: Item) -> bytes:
@@ -150,7 +173,7 @@ def entry_key_of(layout: KeyLayout, start_key: Item) -> bytes:
             for attribute in attributes:
                 require_key_value(attribute, start_key[attribute.name], partition=partition)
     except DynamoError as error:
-        raise validation(_INVALID) from error
+        raise _invalid(error.message) from error
     entry_key = layout.index.entry_key(start_key, item_key)
     assert entry_key is not None, "every index attribute is there and fit to be a key"
     return entry_key
@@ -204,3 +227,7 @@ def _matches(value: AttributeValue, sort: SortCondition) -> bool:
         to_last = compare_values(value, sort.values[1])
         return order >= 0 and to_last is not None and to_last <= 0
     return _ORDER_TESTS[sort.operator](order)
+
+
+def _invalid(detail: str) -> DynamoError:
+    return validation(f"{_INVALID}: {detail}")

@@ -6,16 +6,23 @@ order and wording ("2 validation errors detected: Value ... at ... failed to sat
 
 from __future__ import annotations
 
-from typing import Any
-
-import orjson
+import re
+from typing import Any, Final
 
 from dynamo.arns import TABLE_ARN_PATTERN
 from dynamo.errors import DynamoError, validation
 from dynamo.limits import TABLE_ARN_CHARACTERS_MAX, VALIDATION_ERRORS_MAX
 from dynamo.requests.model import Member, Shape
+from dynamo.requests.quoting import as_java, as_json
 
-_ECHO_BYTES_MAX = 4096
+TRANSACTION_ACTION: Final = "TransactWriteItem"
+_NO_ACTION: Final = "TransactWriteRequest should contain Delete or Put or Update or ConditionCheck"
+_ARN: Final = re.compile(r"arn:[^:]*:[^:]+:[^:]*:[^:]*:.+")
+_ARN_FORMAT: Final = (
+    "Valid ARN format is 'arn:<awsPartition>:<vendor>:<region>:<subscriber>:resourceType/resourceName', where "
+    "Resource name must have length less than or equal to 255, Resource name must have length greater than or equal "
+    "to 3, Resource name must satisfy regular expression pattern: [a-zA-Z0-9_.-]+"
+)
 
 
 def violations(shape: Shape, value: Any, path: str = "") -> list[str]:
@@ -47,7 +54,7 @@ def violations(shape: Shape, value: Any, path: str = "") -> list[str]:
 
 def violation_error(found: list[str]) -> DynamoError:
     """Return the ValidationException for a non-empty list of violations."""
-    listed = found[:VALIDATION_ERRORS_MAX]
+    listed = list(dict.fromkeys(found))[:VALIDATION_ERRORS_MAX]
     plural = "s" if len(listed) > 1 else ""
     return validation(f"{len(listed)} validation error{plural} detected: {'; '.join(listed)}")
 
@@ -69,12 +76,14 @@ def _member(member: Member, value: Any, path: str) -> list[str]:
 
 def _own_violations(shape: Shape, value: Any, path: str) -> list[str]:
     """Return the violations of `value` itself, not of its members or elements."""
+    if shape.name == TRANSACTION_ACTION and not value:
+        return [_violation("''", "transactItems", _NO_ACTION)]
     rules = _broken_rules(shape, value)
     if not rules and shape.is_table_reference and value.startswith("arn:") and not TABLE_ARN_PATTERN.fullmatch(value):
-        rules = ["Invalid resource type"]
+        rules = ["Invalid resource type" if _ARN.fullmatch(value) else _ARN_FORMAT]
     if rules and not shape.echoes_value:
         return [f"Value at '{path}' failed to satisfy constraint: {rule}" for rule in rules]
-    return [_violation(f"'{_format_value(shape, value)}'", path, rule) for rule in rules]
+    return [_violation(f"'{as_java(shape, value)}'", path, rule) for rule in rules]
 
 
 def _broken_rules(shape: Shape, value: Any) -> list[str]:
@@ -92,8 +101,10 @@ def _broken_rules(shape: Shape, value: Any) -> list[str]:
         return broken
     is_number = shape.kind in ("Integer", "Long", "Double")
     measured, noun = (value, "value") if is_number else (len(value), "length")
-    if shape.minimum is not None and measured < shape.minimum:
-        broken.append(f"Member must have {noun} greater than or equal to {shape.minimum}")
+    # DynamoDB checks the model's minimum length of 1 before the minimum for table names.
+    minimum = 1 if shape.is_table_reference and not value else shape.minimum
+    if minimum is not None and measured < minimum:
+        broken.append(f"Member must have {noun} greater than or equal to {minimum}")
     if maximum is not None and measured > maximum:
         broken.append(f"Member must have {noun} less than or equal to {maximum}")
     return broken
@@ -109,18 +120,9 @@ def _map_rules(shape: Shape, value: dict[str, Any], path: str) -> list[str]:
         if has_null or any(_broken_rules(rules_of, element) for element in elements):
             rules = [*_rules(rules_of), *(["Member must not be null"] if has_null else [])]
             rule = f"Map {noun} must satisfy constraint: [{', '.join(rules)}]"
-            text = _json(value) if rules_of.is_table_reference else _format_value(shape, value)
+            text = as_json(value) if shape.name == "BatchGetRequestMap" else as_java(shape, value)
             found.append(_violation(f"'{text}'", path, rule))
     return found
-
-
-def _json(value: Any) -> str:
-    """Format a value as JSON for an error message, truncated because a batch can contain megabytes of items."""
-    try:
-        text = orjson.dumps(value)
-    except orjson.JSONEncodeError:
-        return "{...}"  # nested too deeply to be printed
-    return text.decode() if len(text) <= _ECHO_BYTES_MAX else text[:_ECHO_BYTES_MAX].decode(errors="ignore") + "..."
 
 
 def _rules(shape: Shape) -> list[str]:
@@ -139,23 +141,3 @@ def _rules(shape: Shape) -> list[str]:
 
 def _without_rules(shape: Shape) -> Shape:
     return Shape(shape.name, shape.kind, shape.members, shape.element, shape.key)
-
-
-def _format_value(shape: Shape, value: Any) -> str:
-    """Format `value` as DynamoDB does: `[a, b]`, `{k=v}` or `KeySchemaElement(attributeName=pk, keyType=HASH)`."""
-    if value is None:
-        return "null"
-    if isinstance(value, bool):
-        return "true" if value else "false"
-    if shape.kind == "List" and shape.element is not None:
-        element_shape = shape.element
-        return f"[{', '.join(_format_value(element_shape, element) for element in value)}]"
-    if shape.kind == "Map" and shape.element is not None:
-        element_shape = shape.element
-        return f"{{{', '.join(f'{name}={_format_value(element_shape, element)}' for name, element in value.items())}}}"
-    if shape.kind == "Structure":
-        members = (
-            f"{member.path_name}={_format_value(member.shape, value.get(member.name))}" for member in shape.members
-        )
-        return f"{shape.name}({', '.join(members)})"
-    return str(value)

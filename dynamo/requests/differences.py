@@ -10,11 +10,13 @@ import re
 from typing import Final
 
 from dynamo.limits import KEY_SCHEMA_ELEMENTS_MAX
+from dynamo.wording import ONE_ERROR
 
 # The order in which DynamoDB lists the values of an enumeration. Other enumerations use the model's order.
 ENUM_ORDER: Final[dict[str, tuple[str, ...]]] = {
     "ScalarAttributeType": ("B", "N", "S"),
     "KeyType": ("HASH", "RANGE"),
+    "ExportFormat": ("ION", "DYNAMODB_JSON"),
     "ConditionalOperator": ("OR", "AND"),
     "ReturnValue": ("ALL_NEW", "UPDATED_OLD", "ALL_OLD", "NONE", "UPDATED_NEW"),
     "ProjectionType": ("ALL", "INCLUDE", "KEYS_ONLY"),
@@ -54,13 +56,23 @@ MEMBER_ORDER: Final[dict[str, tuple[str, ...]]] = {
     "ConditionCheck": ("ConditionExpression", "ReturnValuesOnConditionCheckFailure", "Key", "TableName"),
     "ExecuteTransactionInput": ("ClientRequestToken", "TransactStatements", "ReturnConsumedCapacity"),
     "CreateTableInput": (
-        *("AttributeDefinitions", "TableName", "BillingMode", "ProvisionedThroughput", "KeySchema"),
+        *("TableName", "BillingMode", "ProvisionedThroughput", "KeySchema", "AttributeDefinitions"),
         *("GlobalSecondaryIndexes", "LocalSecondaryIndexes"),
     ),
     "ProvisionedThroughput": ("WriteCapacityUnits", "ReadCapacityUnits"),
     "LocalSecondaryIndex": ("Projection", "IndexName", "KeySchema"),
     "GlobalSecondaryIndex": ("Projection", "IndexName", "ProvisionedThroughput", "KeySchema"),
     "Projection": ("ProjectionType", "NonKeyAttributes"),
+}
+
+# The members that a message lists when it quotes a structure, where they differ from the above.
+QUOTED_MEMBERS: Final[dict[str, tuple[str, ...]]] = {
+    "WriteRequest": ("PutRequest", "DeleteRequest"),
+    "PutRequest": ("Item", "WorkloadProfileName"),
+    "AttributeValue": (
+        *("S", "N", "B", "INT", "DECIMAL", "DOUBLE", "SS", "NS", "BS", "INTSET", "DECIMALSET", "DOUBLESET"),
+        *("M", "L", "NULL", "BOOL"),
+    ),
 }
 
 # Members that DynamoDB requires although the model does not.
@@ -81,7 +93,6 @@ LENGTH_MAX: Final[dict[tuple[str, str], int]] = {
 
 # Minimum lengths by (structure, member), lowered because DynamoDB has a specific message for shorter values.
 LENGTH_MIN: Final[dict[tuple[str, str], int]] = {
-    ("TimeToLiveSpecification", "AttributeName"): 0,
     ("BatchWriteItemInput", "RequestItems"): 0,
     ("DescribeStreamInput", "StreamArn"): 0,
     ("GetShardIteratorInput", "StreamArn"): 0,
@@ -91,7 +102,10 @@ LENGTH_MIN: Final[dict[tuple[str, str], int]] = {
 # Violations that are reported without the value, and with a capitalised member name, if they are the request's only
 # violation. Each operation's pattern captures the path and the rule.
 REPORTED_WITHOUT_VALUE: Final[dict[str, re.Pattern[str]]] = {
-    "Query": re.compile("Value '.*' at '(limit|indexName)' (failed to satisfy constraint: Member must have .*)"),
+    "Query": re.compile(
+        "Value '.*' at '(limit|indexName|attributesToGet)' (failed to satisfy constraint: Member must have .*)"
+    ),
+    "Scan": re.compile("Value '.*' at '(totalSegments)' (failed to satisfy constraint: Member must have .*)"),
     "SearchVectors": re.compile(
         "Value '.*' at '(searchVector|indexName|topK)' (failed to satisfy constraint: Member must have .*)"
     ),
@@ -101,7 +115,28 @@ REPORTED_WITHOUT_VALUE: Final[dict[str, re.Pattern[str]]] = {
     ),
     **dict.fromkeys(
         ("TransactGetItems", "TransactWriteItems"),
-        re.compile("Value '.*' at '(transactItems)' (failed to satisfy constraint: Member must have .*)", re.DOTALL),
+        re.compile(
+            "Value '.*' at '(transactItems|clientRequestToken)' (failed to satisfy constraint: Member must have .*)",
+            re.DOTALL,
+        ),
+    ),
+}
+
+# Violations that hide all others of the request, by (operation, path).
+REPORTED_ALONE: Final = frozenset({("TransactWriteItems", "clientRequestToken")})
+
+_NOT_IN_SET: Final = "Failed to satisfy constraint: Member must satisfy enum value set: "
+# The message for a request's only violation, by (operation, path). `{}` is the usual text of the violation. The
+# mistakes are DynamoDB's: ALL means AND, and UPDATE_NEW means UPDATED_NEW.
+OWN_MESSAGES: Final[dict[tuple[str, str], str]] = {
+    ("UpdateItem", "returnConsumedCapacity"): "{}",
+    ("SearchVectors", "returnConsumedCapacity"): "{}",
+    ("Scan", "conditionalOperator"): f"{_NOT_IN_SET}[ALL, OR]",
+    ("PutItem", "conditionalOperator"): f"{ONE_ERROR}{_NOT_IN_SET}[ALL, OR]",
+    ("PutItem", "returnValues"): f"{ONE_ERROR}{_NOT_IN_SET}[ALL_OLD, UPDATED_OLD, ALL_NEW, UPDATE_NEW, NONE]",
+    ("CreateTable", "tableClass"): (
+        "Invalid table-class parameter provided. Please try again with a valid table-class value: "
+        "[STANDARD, STANDARD_INFREQUENT_ACCESS]."
     ),
 }
 
@@ -115,6 +150,9 @@ PATTERN_IN_PYTHON: Final[dict[str, str]] = {
 
 # These operations report an invalid table name before other errors, and an empty name as shorter than 3 characters.
 NAMING_OPERATIONS: Final = frozenset({"CreateTable"})
+
+# These operations report an empty table name together with other violations. The others report it alone.
+EMPTY_NAME_WITH_OTHERS: Final = frozenset({"UpdateItem"})
 
 # These operations reject a null member with a SerializationException. The others treat it as absent.
 NULL_REJECTING_OPERATIONS: Final = frozenset({"SearchVectors"})

@@ -11,10 +11,10 @@ from collections.abc import Collection, Iterable
 from typing import Final
 
 from dynamo.errors import DynamoError, invalid_parameter, validation
-from dynamo.indexes import IndexDefinition, IndexState, KeyFault
+from dynamo.indexes import IndexDefinition, IndexKind, IndexState, KeyFault
 from dynamo.keys import KeyAttribute
-from dynamo.limits import PARTITION_KEY_BYTES_MAX, SORT_KEY_BYTES_MAX
-from dynamo.values import Item
+from dynamo.limits import ITEM_BYTES_MAX, LOCAL_INDEXES_MAX, PARTITION_KEY_BYTES_MAX, SORT_KEY_BYTES_MAX
+from dynamo.values import Item, item_size, value_size
 
 _InvalidKey = tuple[IndexDefinition, KeyAttribute, KeyFault]
 
@@ -22,11 +22,21 @@ _RANK: Final = {KeyFault.TYPE: 0, KeyFault.EMPTY: 1, KeyFault.TOO_LONG: 2}
 _EMPTY_NOUN: Final = {"S": "string", "B": "binary", "N": "number"}
 
 
-def check_index_keys(indexes: Iterable[IndexDefinition], item: Item) -> None:
-    """Raise ValidationException if a canonical item that is being put has an invalid index key. Hot path."""
+def check_index_keys(indexes: Iterable[IndexDefinition], item: Item, size_bytes: int) -> None:
+    """Raise ValidationException if a canonical item that is being put does not fit the indexes. Hot path."""
     found = _first_fault(indexes, item)
     if found is not None:
         raise _put_error(found, item)
+    if is_too_large_with_entries(indexes, item, size_bytes):
+        raise validation("Item size has exceeded the maximum allowed size")
+
+
+def is_too_large_with_entries(indexes: Iterable[IndexDefinition], item: Item, size_bytes: int) -> bool:
+    """Whether an item of this size and its entries in local indexes together exceed the limit on an item."""
+    if size_bytes * (1 + LOCAL_INDEXES_MAX) <= ITEM_BYTES_MAX:
+        return False
+    entries = [index.projected(item) for index in indexes if index.kind is IndexKind.LOCAL and index.holds(item)]
+    return size_bytes + sum(size_bytes if entry is item else item_size(entry) for entry in entries) > ITEM_BYTES_MAX
 
 
 def check_updated_index_keys(
@@ -36,7 +46,7 @@ def check_updated_index_keys(
 
     Only changed attributes are checked, so an invalid value that predates its index does not block other updates.
     `literal_names` are the attributes whose new type is evident from the request (a value or an arithmetic result).
-    Their type errors use PutItem's message.
+    Their type and size errors use PutItem's message.
     """
     changed = new if not old else {name: value for name, value in new.items() if old.get(name) != value}
     found = _first_fault(indexes, changed)
@@ -58,41 +68,46 @@ def _first_fault(indexes: Iterable[IndexDefinition], item: Item) -> _InvalidKey 
     return min(found, key=lambda each: (_RANK[each[2]], each[0].name)) if found else None
 
 
-def _put_error(found: _InvalidKey, item: Item) -> DynamoError:
-    index, attribute, fault = found
-    if fault is KeyFault.EMPTY:
-        return validation(
-            "One or more parameter values are not valid. A value specified for a secondary index key is not supported. "
-            f"The AttributeValue for a key attribute cannot contain an empty {_EMPTY_NOUN[attribute.type]} value. "
-            f"IndexName: {index.name}, IndexKey: {attribute.name}"
-        )
-    if fault is KeyFault.TYPE:
-        return _type_error(index, attribute, item)
-    if attribute in index.partition:
-        # DynamoDB's message also lacks the space after "of".
-        return invalid_parameter(
-            f"Size of hashkey has exceeded the maximum size limit of{PARTITION_KEY_BYTES_MAX} bytes"
-        )
-    return invalid_parameter(
-        f"Aggregated size of all range keys has exceeded the size limit of {SORT_KEY_BYTES_MAX} bytes"
+def empty_index_key(index: IndexDefinition, attribute: KeyAttribute) -> DynamoError:
+    return validation(
+        "One or more parameter values are not valid. A value specified for a secondary index key is not supported. "
+        f"The AttributeValue for a key attribute cannot contain an empty {_EMPTY_NOUN[attribute.type]} value. "
+        f"IndexName: {index.name}, IndexKey: {attribute.name}"
     )
 
 
-def _update_error(found: _InvalidKey, changed: Item, literal_names: Collection[str]) -> DynamoError:
+def _put_error(found: _InvalidKey, item: Item) -> DynamoError:
     index, attribute, fault = found
+    if fault is KeyFault.EMPTY:
+        return empty_index_key(index, attribute)
+    if fault is KeyFault.TYPE:
+        return _type_error(index, attribute, item)
+    return _size_error(index, attribute, item)
+
+
+def _update_error(found: _InvalidKey, changed: Item, literal_names: Collection[str]) -> DynamoError:
+    _, attribute, fault = found
     if fault is KeyFault.EMPTY:
         return validation(
             "One or more parameter values are not valid. The update expression attempted to update a secondary index "
             "key to a value that is not supported. The AttributeValue for a key attribute cannot contain an empty "
             f"{_EMPTY_NOUN[attribute.type]} value."
         )
+    if attribute.name in literal_names:
+        return _put_error(found, changed)
     if fault is KeyFault.TOO_LONG:
         return invalid_parameter(
             "The update expression attempted to update the secondary index key beyond allowed size limits."
         )
-    if attribute.name in literal_names:
-        return _type_error(index, attribute, changed)
     return validation("The update expression attempted to update the secondary index key to unsupported type")
+
+
+def _size_error(index: IndexDefinition, attribute: KeyAttribute, item: Item) -> DynamoError:
+    bytes_max = PARTITION_KEY_BYTES_MAX if attribute in index.partition else SORT_KEY_BYTES_MAX
+    return invalid_parameter(
+        f"Size limit exceeded for Index Key {attribute.name} Actual Size: {value_size(item[attribute.name])} bytes "
+        f"Max Size: {bytes_max} bytes IndexName: {index.name}"
+    )
 
 
 def _type_error(index: IndexDefinition, attribute: KeyAttribute, item: Item) -> DynamoError:

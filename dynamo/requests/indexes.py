@@ -14,6 +14,7 @@ from dynamo.errors import DynamoError, invalid_parameter, validation
 from dynamo.indexes import IndexKind
 from dynamo.keys import KeyAttribute, KeySchema, KeyType
 from dynamo.limits import INDEX_KEY_ATTRIBUTES_MAX, PROJECTED_ATTRIBUTES_MAX
+from dynamo.requests.quoting import as_java_set
 from dynamo.vectors import VectorDefinition
 
 # Maps each attribute name in AttributeDefinitions to its type.
@@ -52,7 +53,7 @@ def definitions_of(listed: Sequence[Mapping[str, Any]]) -> Definitions:
 def undefined_keys(names: Iterable[str], definitions: Iterable[str]) -> DynamoError:
     return invalid_parameter(
         "Some index key attributes are not defined in AttributeDefinitions. "
-        f"Keys: [{', '.join(names)}], AttributeDefinitions: [{', '.join(definitions)}]"
+        f"Keys: {as_java_set(names)}, AttributeDefinitions: {as_java_set(definitions)}"
     )
 
 
@@ -110,10 +111,11 @@ def check_projection(projection: Mapping[str, Any]) -> None:
 
 def check_projected_sum(projections: Iterable[Mapping[str, Any]]) -> None:
     """Raise ValidationException if a table's indexes have too many NonKeyAttributes in total."""
-    if sum(len(projection.get("NonKeyAttributes", ())) for projection in projections) > PROJECTED_ATTRIBUTES_MAX:
-        # DynamoDB's message for this case has not been recorded.
+    count = sum(len(projection.get("NonKeyAttributes", ())) for projection in projections)
+    if count > PROJECTED_ATTRIBUTES_MAX:
         raise invalid_parameter(
-            f"Number of NonKeyAttributes of all indexes exceeds per-table limit of {PROJECTED_ATTRIBUTES_MAX}"
+            f"Number of projected attributes in all indexes exceeds limit of {PROJECTED_ATTRIBUTES_MAX}, "
+            f"number of projected attributes:{count}"
         )
 
 

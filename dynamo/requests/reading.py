@@ -49,7 +49,7 @@ def _read_integer(kind: str, value: int | float) -> int:
 
 def _read_structure(shape: Shape, value: Any, is_element: bool) -> dict[str, Any]:
     if type(value) is not dict:
-        raise json_types.structure_error(value, shape.name, is_element=is_element)
+        raise json_types.structure_error(value, is_element=is_element)
     shapes = {member.name: member.shape for member in shape.members}
     result = {}
     for name, inner in value.items():
@@ -69,6 +69,5 @@ def _read_list(shape: Shape, value: Any) -> list[Any]:
 def _read_map(shape: Shape, value: Any) -> dict[str, Any]:
     assert shape.element is not None
     if type(value) is not dict:
-        element = "java.lang.String" if shape.element.kind == "String" else shape.element.name
-        raise json_types.map_error(value, element)
+        raise json_types.map_error(value)
     return {name: read(shape.element, element, is_element=True) for name, element in value.items()}

@@ -48,7 +48,7 @@ def check_update_table(body: Mapping[str, Any]) -> None:
     provisioned = body.get("ProvisionedThroughput")
     if provisioned is not None:
         if body.get("BillingMode") == throughput.PAY_PER_REQUEST:
-            raise throughput.units_not_allowed_error()
+            raise invalid_parameter("ProvisionedThroughput cannot be specified when BillingMode is PAY_PER_REQUEST")
         throughput.check_bounds(provisioned)
     _check_index_updates(body.get("GlobalSecondaryIndexUpdates", ()))
     _check_combination(given, online_actions(body))

@@ -14,11 +14,14 @@ from typing import Any, Final
 
 from dynamo.errors import DynamoError, serialization, validation
 from dynamo.json_types import structure_error
-from dynamo.requests.constraints import violation_error, violations
+from dynamo.requests.constraints import TRANSACTION_ACTION, violation_error, violations
 from dynamo.requests.create_table import refuse_unsupported
 from dynamo.requests.differences import (
+    EMPTY_NAME_WITH_OTHERS,
     NAMING_OPERATIONS,
     NULL_REJECTING_OPERATIONS,
+    OWN_MESSAGES,
+    REPORTED_ALONE,
     REPORTED_WITHOUT_VALUE,
     RESOURCE_ARN_FIRST_OPERATIONS,
     TABLE_NAME_FIRST_OPERATIONS,
@@ -91,7 +94,7 @@ class RequestValidator:
 
     def _validate_in_full(self, body: object) -> dict[str, Any]:
         if body is None:
-            raise structure_error(body, self._shape.name, is_element=False)
+            raise structure_error(body, is_element=False)
         request: dict[str, Any] = read(self._shape, body)
         if self.operation in NULL_REJECTING_OPERATIONS and isinstance(body, dict):
             for name in self._rules:
@@ -105,17 +108,14 @@ class RequestValidator:
             refuse_unsupported(request)
         found = violations(self._shape, request)
         if found:
+            found = [one for one in found if (self.operation, _path_of(one)) in REPORTED_ALONE] or found
             raise self._only_error(found[0]) if len(found) == 1 else violation_error(found)
         return request
 
     def _only_error(self, violation: str) -> DynamoError:
         """Return the error for a request's only violation, which some operations word in their own way."""
-        path = violation.rpartition(" at '")[2].partition("'")[0]
-        if (self.operation, path) == ("UpdateItem", "returnConsumedCapacity"):
-            return validation(violation)
-        if (self.operation, path) == ("Scan", "conditionalOperator"):
-            # DynamoDB's message says ALL, although the operator is AND.
-            return validation("Failed to satisfy constraint: Member must satisfy enum value set: [ALL, OR]")
+        if message := OWN_MESSAGES.get((self.operation, _path_of(violation))):
+            return validation(message.format(violation))
         return violation_error([self._without_value(violation)])
 
     def _without_value(self, violation: str) -> str:
@@ -143,11 +143,10 @@ class RequestValidator:
             if self.operation in TABLE_NAME_FIRST_OPERATIONS:
                 raise validation("The parameter 'TableName' is required but was not present in the request")
             return
-        if name == "" or self.operation in NAMING_OPERATIONS:
+        if self.operation in NAMING_OPERATIONS or (name == "" and self.operation not in EMPTY_NAME_WITH_OTHERS):
             shape = self._table_name.shape
-            if self.operation not in NAMING_OPERATIONS and shape.is_table_reference:
-                # DynamoDB checks the model's minimum length of 1 before the minimum for table names.
-                shape = replace(shape, minimum=1)
+            if self.operation in NAMING_OPERATIONS and name == "":
+                shape = replace(shape, is_table_reference=False)
             found = violations(shape, name, self._table_name.path_name)
             if found:
                 raise violation_error(found)
@@ -163,6 +162,10 @@ def operation_names(service: Service = "dynamodb") -> frozenset[str]:
 def validator_for(operation: str, may_be_empty: str = "") -> RequestValidator:
     """Return the cached validator for `operation`. Raises KeyError if the operation is not in the models."""
     return RequestValidator(operation, may_be_empty)
+
+
+def _path_of(violation: str) -> str:
+    return violation.rpartition(" at '")[2].partition("'")[0]
 
 
 def _rule(shape: Shape) -> _Rule:
@@ -249,12 +252,13 @@ def _elements_test(shape: Shape) -> _Accepts | None:
 def _structure_test(shape: Shape) -> _Accepts:
     rules = {member.name: _rule(member.shape) for member in shape.members}
     required = tuple(member.name for member in shape.members if member.required)
+    may_be_empty = shape.name != TRANSACTION_ACTION
 
     def test(value: dict[str, Any]) -> bool:
         for name, inner in value.items():
             rule = rules.get(name)
             if rule is None or type(inner) is not rule[0] or (rule[1] is not None and not rule[1](inner)):
                 return False
-        return all(name in value for name in required)
+        return all(name in value for name in required) and (may_be_empty or bool(value))
 
     return test

@@ -111,7 +111,7 @@ class RangeReader:
         # Enforce the page size limit even if the router requests more.
         self._bytes_max = min(request.bytes_max or PAGE_BYTES_MAX, PAGE_BYTES_MAX)
         self._keeps_items = not request.count_only
-        self._vector_dimensions = None if self._keeps_items else dict(request.vector_dimensions)
+        self._vector_dimensions = dict(request.vector_dimensions) if request.vector_dimensions else None
         self._key_names = request.key_names
         self._fetches = self._has_pointers and request.fetch
         self._projected = () if request.fetch or not request.index_id else tuple(request.projected)

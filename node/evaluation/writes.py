@@ -9,15 +9,16 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from dynamo.errors import DynamoError
+from dynamo.errors import DynamoError, validation
 from dynamo.expiry import is_expired
 from dynamo.expressions import Bindings, Update, apply_update, matches, parse_condition, parse_update
+from dynamo.expressions.error_texts import ITEM_TOO_LARGE
 from dynamo.expressions.nodes import AddAction, Arithmetic, SetAction, Value
 from dynamo.indexes import IndexDefinition
 from dynamo.json_pieces import loads_any_size
 from dynamo.limits import WRITE_UNIT_BYTES
 from dynamo.records import RECORD_HEAD_BYTES, encode_record, record_size
-from dynamo.requests.index_keys import check_updated_index_keys
+from dynamo.requests.index_keys import check_updated_index_keys, is_too_large_with_entries
 from dynamo.values import Item, decode_item, encode_item
 from wire import data_pb2
 from wire.operation_kinds import NEEDS_ITEM
@@ -180,6 +181,9 @@ def _update(
             check_updated_index_keys(indexes, updated.item, old_item, _literal_names(update, bindings))
         new_item, updated_old, updated_new = updated.item, updated.updated_old, updated.updated_new
     new = encode_record(new_item)
+    # An item that an earlier version stored may already be too large. Updates that do not grow it still work.
+    if indexes and _size(new) > _size(old) and is_too_large_with_entries(indexes, new_item, _size(new)):
+        raise validation(ITEM_TOO_LARGE)
     returned = b""
     if flags & data_pb2.RETURN_ALL_NEW:
         returned = _json(new)

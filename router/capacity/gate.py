@@ -136,12 +136,12 @@ class Gate:
 
     # --- outcomes -----------------------------------------------------------------------------------------------
 
-    def count_read(self, pending: Metered, result: data_pb2.Result, record: bytes) -> float:
-        """Count a single-item read with any result, and return its units. `record` is the result's item. Hot path."""
-        if not record and result.status != data_pb2.OK:
+    def count_read(self, pending: Metered, result: data_pb2.Result, size_bytes: int) -> float:
+        """Count a single-item read with any result and its item's billed size, and return its units. Hot path."""
+        if not size_bytes and result.status != data_pb2.OK:
             self.count_refusal(pending, result)
             return 0.0
-        units = read_units(record_size(record) if record else 0, pending.kind == _GET_STRONG)
+        units = read_units(size_bytes, pending.kind == _GET_STRONG)
         usage = self._meter.usage(pending.table_id, pending.table_id, False)
         if usage is not None:
             usage.add(pending.partition, pending.key, b"", units)

@@ -16,6 +16,7 @@ import orjson
 from dynamo.capacity import read_units, write_units
 from dynamo.records import record_size
 from dynamo.throttling import cancellation_reason
+from dynamo.vectors import billed_size
 from router.capacity.gate import Access, Gate
 from router.capacity.tickets import Ticket
 from router.routing.catalog_copy import CatalogCopy
@@ -144,7 +145,9 @@ class MeteredTransactions:
         else:
             for action in actions:
                 record = outcome.results.get(action.id, _NO_RESULT).item
-                units = read_units(record_size(record) if record else 0, True, transactional=True)
+                table = self._copy.tables.by_id.get(action.table_id)
+                size_bytes = billed_size(record, table.vector_dimensions if table else {})
+                units = read_units(size_bytes, True, transactional=True)
                 self._gate.count(_access(action), units, tickets.get(action.id), is_write=False)
                 outcome.units += units
         ended(outcome)

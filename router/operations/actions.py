@@ -18,12 +18,12 @@ from dynamo.limits import ITEM_BYTES_MAX
 from dynamo.records import encode_record
 from dynamo.requests.index_keys import check_index_keys
 from dynamo.values import Item, encode_item, item_size
-from dynamo.wording import reworded
+from dynamo.wording import ONE_ERROR, reworded
 from router.operations.call import Call, Services, owner_of
 from router.operations.cancellation import NO_REASON, fails_whole_request, reason_of
 from router.operations.items import common_flags
 from router.operations.parameters import Expressions, ParameterNames
-from router.operations.tables import denied, find_active
+from router.operations.tables import denied, find_active, split_table_name
 from topology.catalog.tables import TableInfo
 from wire import data_pb2
 
@@ -130,7 +130,10 @@ def read_action(call: Call, name: str, given: dict[str, Any]) -> Action:
     # Fast path: most actions have only a table name and an item or key.
     has_options = len(given) > 2
     try:
-        has_expressions = has_options and parameters.check_combination(given)
+        # Unlike other requests, an action may have placeholders without an expression.
+        has_expressions = has_options and not given.keys().isdisjoint(parameters.expressions)
+        if has_expressions:
+            parameters.check_combination(given)
         attributes, size = measured_item(given["Item"] if name == "Put" else given["Key"])
         if size > ITEM_BYTES_MAX:
             raise validation("Item size has exceeded the maximum allowed size")
@@ -140,13 +143,20 @@ def read_action(call: Call, name: str, given: dict[str, Any]) -> Action:
             expressions.check()
     except DynamoError as error:
         raise reworded(error, call.target) from None
+    if expressions is not None:
+        expressions.check_update_size(call)
     return Action(kind, given["TableName"], attributes, size, expressions, common_flags(given) if has_options else 0)
 
 
 def find_tables(services: Services, call: Call, actions: Sequence[Action]) -> list[TableInfo]:
-    """Return each action's table. Raises ResourceNotFoundException, or NeedsCatalog before a strong catalog read."""
+    """Return each action's table. Raises DynamoError, or NeedsCatalog before a strong catalog read."""
     tables = []
-    for action in actions:
+    for number, action in enumerate(actions, 1):
+        if split_table_name(action.table_name, call.region)[0] != call.region:
+            name = next(name for name, known in _KINDS.items() if known.kind == action.kind)
+            path = f"transactItems.{number}.member.{name[0].lower()}{name[1:]}.tableName"
+            rule = "failed to satisfy constraint: Invalid AWS region"
+            raise validation(f"{ONE_ERROR}Value '{action.table_name}' at '{path}' {rule}")
         table = find_active(services, call, action.table_name)
         if table is None:
             raise denied(call)
@@ -190,7 +200,7 @@ def make_part(services: Services, action: Action, table: TableInfo, position: in
     if action.kind == data_pb2.PUT:
         key = schema.item_key_of_item(attributes)
         if table.indexes:
-            check_index_keys(table.indexes, attributes)
+            check_index_keys(table.indexes, attributes, action.size)
         record = encode_record(attributes, action.size)
     else:
         key = schema.item_key_of_key(attributes)

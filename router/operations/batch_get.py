@@ -12,12 +12,12 @@ from typing import Any, NamedTuple
 
 import orjson
 
-from dynamo.capacity import read_units
 from dynamo.errors import DynamoError, validation
 from dynamo.expressions import Bindings, Projection, project
 from dynamo.limits import BATCH_GET_BYTES_MAX, BATCH_GET_KEYS_MAX, BATCH_GET_RESPONSE_BYTES_MAX
 from dynamo.records import record_json, record_size
 from dynamo.values import Item, canonical_item, decode_item, encode_item
+from dynamo.vectors import billed_size
 from dynamo.wording import reworded
 from router.operations.batch import Batch, BatchPart, check_distinct, duplicates_error, find_tables, raise_batch_errors
 from router.operations.call import Call, Services
@@ -75,23 +75,26 @@ class _ResponseBudget:
 class _KeyRead(BatchPart):
     """The read of one key. `position` is its index in the whole request, `table_position` in its table's Keys."""
 
-    __slots__ = ("budget", "item", "position", "projecting", "size", "table_position")
+    __slots__ = ("budget", "dimensions", "item", "position", "projecting", "size", "table_position", "units")
 
     position: int
     table_position: int
     budget: _ResponseBudget
+    dimensions: dict[str, int]
     # The table's projection. All keys of a table share the bindings, so names are resolved only once.
     projecting: tuple[Projection, Bindings] | None
     # The projected JSON and the full item size. Computed on arrival: a whole batch at once would block the event loop.
     item: bytes
     size: int
+    units: float
 
     def complete(self, result: data_pb2.Result) -> None:
         """Store the result, and keep the item if it fits in the response."""
         self.result = result
         self.item, self.size = b"", 0
         record = result.item
-        self.batch.units += self.batch.capacity.count_read(self, result, record)
+        self.units = self.batch.capacity.count_read(self, result, billed_size(record, self.dimensions))
+        self.batch.units += self.units
         if record:
             self.item, self.size = record_json(record), record_size(record)
             self.budget.add(self, self.size)
@@ -172,7 +175,7 @@ def _reads(table_name: str, table: TableInfo, wanted: _TableKeys, partition_map:
     for position, key_attributes in enumerate(wanted.keys):
         key = table.key_schema.item_key_of_key(key_attributes)
         read = _KeyRead(kind, partition_map.locate(key[:16]), table.table_id, key)
-        read.table_name = table_name
+        read.table_name, read.dimensions = table_name, table.vector_dimensions
         read.table_position, read.projecting = position, projecting
         reads.append(read)
     return reads
@@ -215,7 +218,6 @@ class _Response:
 
     def _add(self, read: _KeyRead) -> None:
         name = read.table_name
-        wanted = self._wanted[name]
         result = read.result
         if result is None or result.status == data_pb2.THROTTLED:
             self._unprocessed.setdefault(name, []).append(read.table_position)
@@ -231,7 +233,7 @@ class _Response:
             return
         self._bytes_left -= size
         self._json_bytes_left -= len(item)
-        self._consumed[name].table_units += read_units(size, wanted.is_consistent)
+        self._consumed[name].table_units += read.units
         if item:
             self._items[name].append(item)
         read.result, read.item = None, b""

@@ -16,7 +16,7 @@ from dynamo.errors import validation
 from dynamo.items import measured_item
 from dynamo.json_pieces import loads as loads_in_pieces
 from dynamo.limits import BATCH_WRITE_REQUESTS_MAX, ITEM_BYTES_MAX
-from dynamo.records import encode_record
+from dynamo.records import encode_record, record_size
 from dynamo.requests import validator_for
 from dynamo.requests.index_keys import check_index_keys
 from dynamo.values import Item, canonical_item
@@ -185,7 +185,7 @@ def _item_keys(table: TableInfo, writes: Iterable[_Write]) -> list[bytes]:
                 raise validation("The provided key element does not match the schema")
         keys.append(schema.item_key_of_item(item))
         if indexes:
-            check_index_keys(indexes, item)
+            check_index_keys(indexes, item, record_size(record))
     return keys
 
 

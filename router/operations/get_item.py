@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from dynamo.capacity import read_units
 from dynamo.errors import DynamoError
 from dynamo.expressions import Bindings, project
 from dynamo.items import measured_item
-from dynamo.records import RECORD_HEAD_BYTES, record_size
+from dynamo.records import RECORD_HEAD_BYTES
 from dynamo.values import decode_item, encode_item
+from dynamo.vectors import billed_size
 from dynamo.wording import reworded
 from router.operations.call import Call, Services, note_units
 from router.operations.items import ItemPending, capacity_member, read_expressions
@@ -25,15 +25,18 @@ _PARAMETERS: Final = ParameterNames(("ProjectionExpression",), ("AttributesToGet
 
 
 class _GetPending(ItemPending):
-    __slots__ = ("parsed", "record")
+    __slots__ = ("dimensions", "parsed", "record", "units")
 
+    dimensions: dict[str, int]
+    units: float
     parsed: Expressions | None
     # Cached, because each access to `result.item` copies the bytes.
     record: bytes
 
     def count(self, result: data_pb2.Result) -> None:
         self.record = result.item
-        note_units(self.call, self.services.capacity.count_read(self, result, self.record))
+        self.units = self.services.capacity.count_read(self, result, billed_size(self.record, self.dimensions))
+        note_units(self.call, self.units)
 
     def render(self, result: data_pb2.Result) -> bytes:  # noqa: ARG002 - `count` has taken the item from it
         """Return `{"Item": ...}`, or `{}` for a missing item, with ConsumedCapacity if requested."""
@@ -52,9 +55,7 @@ class _GetPending(ItemPending):
                 encoded = encode_item(project(parsed.projection, decode_item(encoded), bindings))
             members.append(b'"Item":' + encoded)
         if self.request.get("ReturnConsumedCapacity") in CAPACITY_MODES:
-            size = record_size(record) if record else 0
-            units = read_units(size, self.request.get("ConsistentRead", False))
-            members.append(b'"ConsumedCapacity":' + capacity_member(self.request, units))
+            members.append(b'"ConsumedCapacity":' + capacity_member(self.request, self.units))
         return b"{" + b",".join(members) + b"}"
 
 
@@ -81,4 +82,5 @@ def get_item(services: Services, call: Call, request: dict[str, Any]) -> None:
     pending.call = call
     pending.request = request
     pending.parsed = expressions
+    pending.dimensions = table.vector_dimensions
     services.capacity.submit(pending)

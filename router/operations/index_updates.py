@@ -13,7 +13,7 @@ from dynamo.errors import (
     resource_not_found,
     validation,
 )
-from dynamo.indexes import IndexDefinition, IndexKind, IndexState, vector_dimensions
+from dynamo.indexes import IndexDefinition, IndexKind, IndexState
 from dynamo.limits import CAPACITY_UNITS_MAX, GLOBAL_INDEXES_MAX, VECTOR_INDEXES_MAX
 from dynamo.requests import throughput
 from dynamo.requests.indexes import (
@@ -75,7 +75,8 @@ def _create(
     _check_new_throughput(member, mode)
     if len(table.global_indexes) >= GLOBAL_INDEXES_MAX:
         raise limit_exceeded(
-            f"Subscriber limit exceeded: GlobalSecondaryIndex count exceeds the per-table limit of {GLOBAL_INDEXES_MAX}"
+            "Subscriber limit exceeded: Number of global secondary indexes exceeds per-table limit of "
+            f"{GLOBAL_INDEXES_MAX}"
         )
     _check_projected_sum(table, member)
     wanted = index_request(IndexKind.GLOBAL, member, definitions)
@@ -125,7 +126,7 @@ def _definitions(table: TableInfo, body: Mapping[str, Any]) -> Definitions:
 
 def _check_not_redefined(table: TableInfo, wanted: Mapping[str, str | int]) -> None:
     """Check attributes against the table's. `wanted` has the type of each scalar and the dimensions of each vector."""
-    known: dict[str, str | int] = {**table.attribute_types, **vector_dimensions(table.indexes)}
+    known: dict[str, str | int] = {**table.attribute_types, **table.vector_dimensions}
     for name, kind in wanted.items():
         if known.get(name, kind) != kind:
             raise invalid_parameter(

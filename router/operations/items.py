@@ -177,10 +177,11 @@ def all_old_or_none(request: dict[str, Any]) -> int:
 def read_expressions(call: Call, request: dict[str, Any]) -> Expressions:
     """Parse and check the expressions of a request for one item. Raises DynamoError."""
     try:
-        expressions = Expressions(request, len(call.body), are_operands=False)
+        expressions = Expressions(request, len(call.body))
         expressions.check()
     except DynamoError as error:
         raise reworded(error, call.target) from None
+    expressions.check_update_size(call)
     return expressions
 
 

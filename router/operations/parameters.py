@@ -22,13 +22,18 @@ from dynamo.expressions import (
     parse_projection,
     parse_update,
 )
-from dynamo.limits import EXPRESSION_SUBSTITUTIONS_BYTES_MAX
+from dynamo.expressions.check import check_names_map, check_values_map
+from dynamo.expressions.error_texts import ITEM_TOO_LARGE
+from dynamo.expressions.update_size import update_size
+from dynamo.limits import EXPRESSION_SUBSTITUTIONS_BYTES_MAX, ITEM_BYTES_MAX
 from dynamo.queries.filters import check_key_paths
 from dynamo.queries.legacy import translate_attributes_to_get, translate_expected, translate_updates
 from dynamo.values import Item, canonical_item, canonical_value
-from dynamo.wording import BadCombination, TwoWordings, newer_text
+from dynamo.wording import TwoWordings, newer_text
+from router.operations.call import Call, operation_of
 from topology.catalog.tables import TableInfo
 
+_UPDATING: Final = ("UpdateItem", "TransactWriteItems")
 _VALUE_PARAMETERS: Final = frozenset(
     {
         "ConditionExpression",
@@ -63,7 +68,7 @@ class ParameterNames:
                     self._refuse_mixture(request, given)
         if "ExpressionAttributeNames" in request:
             if not given:
-                raise BadCombination("ExpressionAttributeNames can only be specified when using expressions")
+                raise validation("ExpressionAttributeNames can only be specified when using expressions")
             if not request["ExpressionAttributeNames"]:
                 raise validation("ExpressionAttributeNames must not be empty")
         if "ExpressionAttributeValues" in request:
@@ -71,7 +76,7 @@ class ParameterNames:
             if users and not any(name in request for name in users):
                 text = "ExpressionAttributeValues can only be specified when using expressions"
                 verb = "is" if len(users) == 1 else "are"
-                raise BadCombination(text, f": {' and '.join(users)} {verb} null")
+                raise TwoWordings(f"{text}: {' and '.join(users)} {verb} null", text)
             if not request["ExpressionAttributeValues"]:
                 raise validation("ExpressionAttributeValues must not be empty")
         return has_legacy or bool(given)
@@ -82,28 +87,28 @@ class ParameterNames:
             # DynamoDB's only exception: KeyConditions may be combined with the other expressions of a Query.
             legacy.remove("KeyConditions")
         if legacy:
-            raise BadCombination(
+            raise validation(
                 "Can not use both expression and non-expression parameters in the same request: "
                 f"Non-expression parameters: {{{', '.join(legacy)}}} Expression parameters: {{{', '.join(given)}}}"
             )
 
 
-def canonical_values(request: dict[str, Any], *, are_operands: bool = True) -> Item | None:
+def canonical_values(request: dict[str, Any]) -> Item | None:
     """Return the validated and normalized ExpressionAttributeValues, or None if the request has none."""
     raw = request.get("ExpressionAttributeValues")
     if raw is None:
         return None
     try:
-        return canonical_item(raw, are_operands=are_operands)
+        return canonical_item(raw)
     except DynamoError as error:
-        raise _with_placeholder(raw, error, are_operands) from error
+        raise _with_placeholder(raw, error) from error
 
 
-def _with_placeholder(raw: Any, error: DynamoError, are_operands: bool) -> DynamoError:
+def _with_placeholder(raw: Any, error: DynamoError) -> DynamoError:
     if error.code == "ValidationException" and isinstance(raw, dict):
         for name, value in raw.items():
             try:
-                canonical_value(value, is_operand=are_operands)
+                canonical_value(value)
             except DynamoError as found:
                 older = f"ExpressionAttributeValues contains invalid value: {found.message} for key {name}"
                 return TwoWordings(older, newer_text(found))
@@ -115,11 +120,8 @@ class Expressions:
 
     __slots__ = ("condition", "is_legacy", "names", "projection", "texts", "update", "values")
 
-    def __init__(self, request: dict[str, Any], body_bytes: int, *, are_operands: bool = True) -> None:
-        """`body_bytes` is the size of the raw request. Raises ValidationException with the parsers' messages.
-
-        With `are_operands`, expression values may nest one level deeper than a stored attribute.
-        """
+    def __init__(self, request: dict[str, Any], body_bytes: int) -> None:
+        """`body_bytes` is the size of the raw request. Raises ValidationException with the parsers' messages."""
         get = request.get
         self.update: Update | None = None
         self.condition: Condition | None = None
@@ -133,11 +135,19 @@ class Expressions:
             self._translate(request)
             return
         self.names: dict[str, str] | None = get("ExpressionAttributeNames")
-        self.values = canonical_values(request, are_operands=are_operands)
-        # A value's JSON is longer than its counted size, so a body within the limit needs no measuring.
-        if body_bytes > EXPRESSION_SUBSTITUTIONS_BYTES_MAX:
-            check_substitutions_size(self.names, self.values)
-        self._parse(update, condition, projection)
+        try:
+            self.values = canonical_values(request)
+            # A value's JSON is longer than its counted size, so a body within the limit needs no measuring.
+            if body_bytes > EXPRESSION_SUBSTITUTIONS_BYTES_MAX:
+                check_substitutions_size(self.names, self.values)
+            self._parse(update, condition, projection)
+        except DynamoError:
+            # DynamoDB reports an invalid name or placeholder first. Otherwise `check` looks at them.
+            if self.names:
+                check_names_map(self.names)
+            if values := get("ExpressionAttributeValues"):
+                check_values_map(values)
+            raise
 
     def _parse(self, update: str | None, condition: str | None, projection: str | None) -> None:
         if update is not None:
@@ -180,6 +190,17 @@ class Expressions:
             key_names=(),
             legacy=self.is_legacy,
         )
+
+    def check_update_size(self, call: Call) -> None:
+        """Raise ValidationException if a checked UpdateExpression is too large. PartiQL has no such limit."""
+        update = self.update
+        if update is None or self.is_legacy:
+            return
+        # No placeholder stands for more than the body, and the text itself counts for less than half of the limit.
+        if len(update.placeholders) * len(call.body) < ITEM_BYTES_MAX // 2 or operation_of(call) not in _UPDATING:
+            return
+        if update_size(update, self.names or {}, self.values or {}) > ITEM_BYTES_MAX:
+            raise validation(ITEM_TOO_LARGE)
 
     def check_keys(self, key_names: Collection[str]) -> None:
         """Raise ValidationException if the update changes a key attribute."""

@@ -28,12 +28,12 @@ def put_item(services: Services, call: Call, request: dict[str, Any]) -> None:
         flags = all_old_or_none(request) | common_flags(request) if has_options else 0
     except DynamoError as error:
         raise reworded(error, call.target) from None
+    table, expressions = find_write_target(services, call, request, has_expressions=has_expressions)
     if size > ITEM_BYTES_MAX:
         raise validation("Item size has exceeded the maximum allowed size")
-    table, expressions = find_write_target(services, call, request, has_expressions=has_expressions)
     key = table.key_schema.item_key_of_item(item)
     if table.indexes:
-        check_index_keys(table.indexes, item)
+        check_index_keys(table.indexes, item, size)
         request["Key"] = table.key_schema.key_of_item(item)
     # The response does not need the parsed item, and a queued write should hold only one copy of it.
     del request["Item"]

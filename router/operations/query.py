@@ -11,12 +11,13 @@ import orjson
 
 from dynamo.errors import DynamoError, validation
 from dynamo.limits import PAGE_BYTES_MAX
+from dynamo.queries.filters import check_filter_is_projected
 from dynamo.queries.key_conditions import KeyConditions
 from dynamo.queries.legacy import key_conditions_of_parameter
 from dynamo.queries.start_keys import query_range
 from dynamo.wording import reworded
 from router.capacity.gate import Access
-from router.operations.call import Call, Services
+from router.operations.call import Call, Services, operation_of
 from router.operations.items import ItemPending
 from router.operations.parameters import ParameterNames
 from router.operations.range_pages import Page, RangePlan
@@ -80,6 +81,9 @@ def query(services: Services, call: Call, request: dict[str, Any]) -> None:
     backward = request.get("ScanIndexForward") is False
     key_range = query_range(conditions, layout, read.start_key, backward=backward)
     plan = read.plan(table, layout, filters_keys=False, backward=backward)
+    # PartiQL has its own rule, which considers all the queries of a statement together.
+    if read.filter is not None and not plan.fetch and operation_of(call) == "Query":
+        check_filter_is_projected(read.filter, read.names, layout)
     partition_map = services.copy.partition_map
     assert isinstance(partition_map, PartitionMap), "a table and the map come from the same catalog"
     part = RangeSlice(partition_map.locate(key_range.start[:16]), key_range.start, key_range.end)

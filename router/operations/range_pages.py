@@ -99,6 +99,7 @@ class RangePlan:
             key_names=self.key_names,
             projected=self.projected,
             fetch=self.fetch,
+            vector_dimensions=self.table.vector_dimensions if self.index is None else None,
         )
 
     def units(self, bytes_read: int, fetched_units: int) -> float:

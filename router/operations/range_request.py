@@ -117,9 +117,7 @@ class RangeRequest:
         layout = index_layout(index)
         check_consistent_read(layout, bool(self.request.get("ConsistentRead")))
         if index.vector is not None:
-            # Only DynamoDB's message for Query ends with a period.
-            text = "operation not supported on this index type"
-            raise denied(call, validation(f"Query {text}." if operation_of(call) == "Query" else f"Scan {text}"))
+            raise denied(call, validation(f"{operation_of(call)} operation not supported on this index type."))
         return layout
 
     def plan(self, table: TableInfo, layout: KeyLayout, *, filters_keys: bool, backward: bool = False) -> RangePlan:
@@ -135,7 +133,7 @@ class RangeRequest:
         wanted = projection_heads(self.projection, names)
         selection = select_attributes(layout, self.request.get("Select"), wanted)
         if self.filter is not None:
-            check_key_paths(self.filter.paths, names, table.key_schema, table.indexes)
+            check_key_paths(self.filter.paths, names, table.key_schema, [layout.index] if layout.index else ())
         return RangePlan(
             request=self.request,
             table=table,

@@ -135,20 +135,26 @@ def scan(services: Services, call: Call, request: dict[str, Any]) -> None:
     segment, total_segments = request.get("Segment"), request.get("TotalSegments")
     try:
         _PARAMETERS.check_combination(request)
-        read = RangeRequest(request)
-        read.read_legacy_projection()
-        read.read_legacy_filter("ScanFilter")
-        read.read_start_key()
-        check_segments(segment, total_segments)
     except DynamoError as error:
+        # A Scan's other errors still have their older messages.
         raise reworded(error, call.target) from None
+    read = RangeRequest(request)
+    read.read_legacy_projection()
+    read.read_legacy_filter("ScanFilter")
+    read.read_start_key()
+    check_segments(segment, total_segments)
     read.read_expressions(len(call.body))
     table = find_active(services, call, request["TableName"])
     if table is None:
         raise denied(call)
     layout = read.layout(call, table)
     key_range = scan_range(
-        layout, read.start_key, segment=segment, total_segments=total_segments, select=request.get("Select")
+        layout,
+        read.start_key,
+        segment=segment,
+        total_segments=total_segments,
+        select=request.get("Select"),
+        indexes=table.indexes,
     )
     plan = read.plan(table, layout, filters_keys=True)
     partition_map = services.copy.partition_map

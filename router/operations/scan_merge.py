@@ -80,7 +80,8 @@ class ScanMerge:
 
     def _remaining(self) -> tuple[int, int]:
         limit_left = self._limit - self.page.scanned if self._limit else 0
-        return limit_left, self._bytes_max - self.page.bytes_read
+        # A slice can report more bytes than its limit, because packing makes a vector of short numbers larger.
+        return limit_left, max(1, self._bytes_max - self.page.bytes_read)
 
     def _start_read(self, position: int) -> SliceRead:
         self._in_flight.add(position)

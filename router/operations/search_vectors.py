@@ -207,8 +207,11 @@ class _SearchRun:
         raise self._limit.error(self._index.name)
 
     def _charge(self, ticket: Ticket | None) -> float:
-        """Charge for the entries examined, even if the search is then refused for its size. Returns the bytes."""
-        size_bytes = float(max(VECTOR_REQUEST_BYTES_MIN, self._bytes_read))
+        """Charge for the vectors examined and the results, even if the search is then refused. Returns the bytes."""
+        # Without its punctuation, an item's JSON is about as long as the item, and takes far less time to measure.
+        returned_bytes = sum(len(item.translate(None, b'{}[]":,')) for _, item in self._best)
+        examined_bytes = self._entries_read * len(self._search.vector)
+        size_bytes = float(max(VECTOR_REQUEST_BYTES_MIN, examined_bytes + returned_bytes))
         self.services.capacity.count_search(self._table.table_id, self._index.name, size_bytes, ticket)
         return size_bytes
 

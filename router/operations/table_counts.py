@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 import orjson
 
-from dynamo.indexes import IndexDefinition, IndexState, vector_dimensions
+from dynamo.indexes import IndexDefinition, IndexState
 from dynamo.limits import PAGE_BYTES_MAX
 from dynamo.queries.layout import KeyLayout, index_layout, table_layout
 from dynamo.queries.ranges import KeyRange, start_after
@@ -109,8 +109,6 @@ class _PagePending(Pending):
     def __init__(self, counts: TableCounts, run: _Run, part: _Part, now_s: float) -> None:
         super().__init__(data_pb2.RANGE_EVENTUAL, part.slice.partition, part.plan.entries_id)
         self.range = part.plan.range_read(part.slice, 0, PAGE_BYTES_MAX)
-        if part.plan.index is None:
-            self.range.vector_dimensions.update(vector_dimensions(part.plan.table.indexes))
         # A follower may lack the latest writes. The rest of a large table is left to the nearest replicas.
         self.prefers_leader = run.is_small
         self._counts = counts

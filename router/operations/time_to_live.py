@@ -22,8 +22,6 @@ SETTING = "TimeToLive"
 
 def update_time_to_live(services: Services, call: Call, request: dict[str, Any]) -> None:
     wanted = request["TimeToLiveSpecification"]
-    if not wanted["AttributeName"]:
-        raise validation("TimeToLiveSpecification.AttributeName must be non empty")
     body = orjson.dumps({"TimeToLiveSpecification": wanted})
 
     def plan(table: TableInfo) -> TableChange:

@@ -13,6 +13,7 @@ from dynamo.expressions import Bindings, project
 from dynamo.limits import ITEM_BYTES_MAX, TRANSACTION_BYTES_MAX
 from dynamo.records import RECORD_HEAD_BYTES, record_size
 from dynamo.values import decode_item, encode_item
+from dynamo.vectors import billed_size
 from router.operations.actions import Part, find_tables, make_parts, read_action
 from router.operations.call import Call, Services, guarded
 from router.operations.cancellation import fail
@@ -87,7 +88,7 @@ def _capacity(parts: Sequence[Part], records: Sequence[bytes], mode: str) -> byt
     consumed: dict[str, Consumed] = {}
     for part, record in zip(parts, records, strict=True):
         of_table = consumed.setdefault(part.table_name, Consumed(transactional=True))
-        of_table.add_read(record_size(record) if record else 0)
+        of_table.add_read(billed_size(record, part.table.vector_dimensions))
     return b'"ConsumedCapacity":%b,' % orjson.dumps([of.as_json(mode, name) for name, of in consumed.items()])
 
 

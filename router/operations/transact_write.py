@@ -6,13 +6,12 @@ Errors are reported in DynamoDB's order: request structure, expressions, tables,
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from typing import Any, Final
+from typing import Any
 
 import orjson
 
 from dynamo.errors import validation
 from dynamo.limits import TRANSACTION_BYTES_MAX
-from dynamo.requests.constraints import violation_error
 from router.operations.actions import Action, Part, claim_token, find_tables, make_parts, read_action
 from router.operations.call import Call, Services, guarded, note_stored
 from router.operations.cancellation import fail
@@ -20,17 +19,10 @@ from router.operations.metering import CAPACITY_MODES, Consumed, collection_metr
 from router.transactions.outcome import Ending, TransactionOutcome
 from wire import data_pb2
 
-_NO_ACTION: Final = (
-    "Value '' at 'transactItems' failed to satisfy constraint: TransactWriteRequest should contain Delete or Put or "
-    "Update or ConditionCheck"
-)
-
 
 def transact_write_items(services: Services, call: Call, request: dict[str, Any]) -> None:
     """Validate and start a transaction. The response is sent when all partitions have applied it, or one rejects it."""
     given: list[dict[str, Any]] = request["TransactItems"]
-    if not all(given):
-        raise violation_error([_NO_ACTION])
     if any(len(members) > 1 for members in given):
         raise validation("TransactItems can only contain one of Check, Put, Update or Delete")
     token = claim_token(call, request, given, services.copy.catalog.resets)

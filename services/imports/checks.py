@@ -66,7 +66,7 @@ class ItemRules(NamedTuple):
             return entry.fault(f"Item size has exceeded the maximum allowed size: {size_bytes} bytes", largest)
         try:
             key = self.schema.item_key_of_item(item)
-            check_index_keys(self.indexes, item)
+            check_index_keys(self.indexes, item, size_bytes)
         except DynamoError as error:
             return entry.fault(error.message, self._invalid_attribute(item, error))
         return Put(entry.place, key, encode_record(item, size_bytes), condition)

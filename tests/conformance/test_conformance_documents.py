@@ -269,20 +269,14 @@ def test_a_number_set_with_null_is_refused(client: Any, table: str) -> None:
 
 
 @pytest.mark.parametrize("kind", ["L", "M"])
-def test_filters_and_transaction_conditions_are_exempt_from_the_nesting_limit(
-    client: Any, table: str, kind: str
-) -> None:
+def test_the_nesting_limit_applies_to_conditions_and_updates(client: Any, table: str, kind: str) -> None:
     key, deep = item(pk="operand"), {":deep": nested(LEVELS_MAX + 1, kind)}
     condition = {"ConditionExpression": "a = :deep", "ExpressionAttributeValues": deep}
     put = {"TableName": table, "Item": key, **condition}
     assert refusal(client.put_item, **put).message.startswith(
         f"{ONE_ERROR}Nesting Levels have exceeded supported limits"
     )
-    assert refusal(client.transact_write_items, TransactItems=[{"Put": put}]).message.endswith(
-        "[ConditionalCheckFailed]"
-    )
-    filtered = {"FilterExpression": "a = :deep", "ExpressionAttributeValues": deep}
-    assert client.scan(TableName=table, **filtered)["Items"] == []
+    assert refusal(client.transact_write_items, TransactItems=[{"Put": put}]).message.startswith("Nesting Levels")
     stored = {"UpdateExpression": "SET a = :deep", "ExpressionAttributeValues": deep}
     message = refusal(client.update_item, TableName=table, Key=key, **stored).validation_message
     assert "Nesting Levels have exceeded supported limits" in message

@@ -98,7 +98,7 @@ INVALID_CONDITIONS = [
     pytest.param(
         condition("attribute_type(a, :v)", v="X"),
         "Invalid ConditionExpression: Invalid attribute type name found; type: X, valid types: "
-        "{B,NULL,SS,BOOL,L,BS,N,NS,S,M}",
+        "{S,SS,N,NS,B,BS,BOOL,NULL,L,M}",
         id="unknown type",
     ),
     pytest.param(
@@ -267,14 +267,14 @@ INVALID_UPDATES = [
         "ADD a :v",
         {"v": "s"},
         "Invalid UpdateExpression: Incorrect operand type for operator or function; operator: ADD, operand type: "
-        "STRING",
+        "STRING, typeSet: ALLOWED_FOR_ADD_OPERAND",
         id="add a string",
     ),
     pytest.param(
         "DELETE a :v",
         {"v": 1},
         "Invalid UpdateExpression: Incorrect operand type for operator or function; operator: DELETE, operand type: "
-        "NUMBER",
+        "NUMBER, typeSet: ALLOWED_FOR_ADD_OPERAND",
         id="delete a number",
     ),
     pytest.param(

@@ -182,7 +182,8 @@ PUT_REFUSALS = [
     pytest.param(item(bin=b""), EMPTY + "binary value. IndexName: by_bin, IndexKey: bin", id="empty binary"),
     pytest.param(
         item(name="x" * 1025),
-        INVALID + "Aggregated size of all range keys has exceeded the size limit of 1024 bytes",
+        INVALID + "Size limit exceeded for Index Key name Actual Size: 1025 bytes Max Size: 1024 bytes "
+        "IndexName: by_name",
         id="over 1024 bytes",
     ),
 ]
@@ -230,3 +231,34 @@ def test_describe_table_shows_the_indexes(client: Any, table: str) -> None:
     assert shown["by_bin"]["Projection"] == {"ProjectionType": "INCLUDE", "NonKeyAttributes": ["extra"]}
     assert shown["by_name"]["IndexArn"] == found["TableArn"] + "/index/by_name"
     assert "IndexStatus" not in shown["by_age"]
+
+
+def test_an_item_and_its_local_entries_share_the_size_limit(client, tables):
+    table, text = tables.create("pk, sk N", indexes=INDEXES), "x" * 210_000
+    too_large = (VALIDATION, "Item size has exceeded the maximum allowed size")
+    put = {"Item": item(pk="a", sk=1, age=1, text=text)}
+    assert refusal(client.put_item, TableName=table, **put) == too_large
+    assert refusal(client.batch_write_item, RequestItems={table: [{"PutRequest": put}]}) == too_large
+    assert refusal(client.transact_write_items, TransactItems=[{"Put": put | {"TableName": table}}]) == too_large
+    # The index of names holds only keys.
+    client.put_item(TableName=table, Item=item(pk="a", sk=1, name="ann", text=text))
+    update = {"UpdateExpression": "SET age = :age", "ExpressionAttributeValues": values(age=1)}
+    message = refusal(client.update_item, TableName=table, Key=item(pk="a", sk=1), **update).message
+    assert message == "Item size to update has exceeded the maximum allowed size"
+
+
+def test_a_query_cannot_filter_by_an_attribute_that_it_does_not_read(client, table):
+    filtered = {"FilterExpression": "oth = :o", "placeholders": values(o="o1")}
+    assert refusal(read, client, table, "by_name", **filtered) == (
+        VALIDATION,
+        INVALID + "Secondary index by_name does not project one or more filter attributes: [oth]",
+    )
+    assert read(client, table, "by_name", Select="ALL_ATTRIBUTES", **filtered) == [ANN]
+
+
+def test_partiql_accepts_an_unprojected_attribute_in_only_some_branches(client, table):
+    where = "(pk = 'a' AND name = 'ann' AND oth = 'o1') OR (pk = 'a' AND name = 'bob')"
+    found = client.execute_statement(
+        Statement=f'SELECT name FROM "{table}"."by_name" WHERE {where}', ConsistentRead=True
+    )
+    assert found["Items"] == [item(name="bob")]

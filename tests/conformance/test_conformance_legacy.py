@@ -305,6 +305,7 @@ REFUSALS = [
     pytest.param(
         "scan",
         {"ScanFilter": {"v": compare("BETWEEN", 2, 1)}},
+        "One or more parameter values were invalid: "
         "The BETWEEN condition was provided a range where the lower bound is greater than the upper bound",
         id="BETWEEN with reversed bounds",
     ),
@@ -323,7 +324,7 @@ REFUSALS = [
     pytest.param(
         "query",
         {"KeyConditions": {"pk": compare("NE", "a")}},
-        "Attempted conditional constraint is not an indexable operation",
+        "One or more parameter values were invalid: Attempted conditional constraint is not an indexable operation",
         id="NE of a key",
     ),
     pytest.param(

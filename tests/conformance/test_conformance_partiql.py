@@ -421,6 +421,8 @@ def test_select_from_an_index_with_a_multi_attribute_key_is_refused(tables: Tabl
     table = tables.create("pk", item(pk="a", h1="x", h2="y"), indexes=[index])
     statement = f"""SELECT * FROM "{table}"."multiple" WHERE h1 = 'x' AND h2 = 'y'"""
     assert refusal(tables.client.execute_statement, Statement=statement) == (VALIDATION, MULTI_ATTRIBUTE_KEY)
+    counting = statement.replace("*", "COUNT(*)")
+    assert refusal(tables.client.execute_statement, Statement=counting) == (VALIDATION, MULTI_ATTRIBUTE_KEY)
     # Statements on the table itself still work.
     found = execute(tables.client, "SELECT pk FROM T! WHERE pk = 'a'", table, ConsistentRead=True)
     assert found["Items"] == [item(pk="a")]

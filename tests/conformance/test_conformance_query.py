@@ -24,6 +24,7 @@ from refusals import refusal
 
 pytestmark = [pytest.mark.cluster, pytest.mark.fast]
 
+INVALID_OPERATOR = "Invalid KeyConditionExpression: Invalid operator used in KeyConditionExpression"
 EMPTY_KEY = (
     "One or more parameter values are not valid. The AttributeValue for a key attribute cannot contain an empty string "
     "value. Key: pk"
@@ -288,32 +289,12 @@ REFUSALS = [
         id="sort key of the wrong type",
     ),
     pytest.param(condition("pk = :p", p=""), EMPTY_KEY, id="empty partition key"),
-    pytest.param(
-        condition("pk = :p OR sk = :x", p="a", x=1),
-        "Invalid operator used in KeyConditionExpression: OR",
-        id="OR",
-    ),
-    pytest.param(condition("NOT pk = :p", p="a"), "Invalid operator used in KeyConditionExpression: NOT", id="NOT"),
-    pytest.param(
-        condition("pk = :p AND sk <> :x", p="a", x=1),
-        "Invalid operator used in KeyConditionExpression: <>",
-        id="<>",
-    ),
-    pytest.param(
-        condition("pk = :p AND sk IN (:x)", p="a", x=1),
-        "Invalid operator used in KeyConditionExpression: IN",
-        id="IN",
-    ),
-    pytest.param(
-        condition("pk = :p AND attribute_exists(sk)", p="a"),
-        "Invalid operator used in KeyConditionExpression: attribute_exists",
-        id="attribute_exists",
-    ),
-    pytest.param(
-        condition("pk = :p AND contains(sk, :x)", p="a", x="1"),
-        "Invalid operator used in KeyConditionExpression: contains",
-        id="contains",
-    ),
+    pytest.param(condition("pk = :p OR sk = :x", p="a", x=1), INVALID_OPERATOR, id="OR"),
+    pytest.param(condition("NOT pk = :p", p="a"), INVALID_OPERATOR, id="NOT"),
+    pytest.param(condition("pk = :p AND sk <> :x", p="a", x=1), INVALID_OPERATOR, id="<>"),
+    pytest.param(condition("pk = :p AND sk IN (:x)", p="a", x=1), INVALID_OPERATOR, id="IN"),
+    pytest.param(condition("pk = :p AND attribute_exists(sk)", p="a"), INVALID_OPERATOR, id="attribute_exists"),
+    pytest.param(condition("pk = :p AND contains(sk, :x)", p="a", x="1"), INVALID_OPERATOR, id="contains"),
     pytest.param(
         condition("pk = :p AND sk > :x AND sk < :y", p="a", x=1, y=3),
         "Invalid KeyConditionExpression: KeyConditionExpressions must only contain one condition per key",

@@ -11,7 +11,6 @@ import pytest
 from conformance_support import (
     INVALID,
     NOT_FOUND,
-    ONE_ERROR,
     VALIDATION,
     Tables,
     all_items,
@@ -206,32 +205,27 @@ def test_filter_expression_includes_or_excludes_the_item(
 REFUSALS = [
     pytest.param(
         {"Segment": 1},
-        ONE_ERROR + "The TotalSegments parameter is required but was not present in the request when Segment parameter "
-        "is present",
+        "The TotalSegments parameter is required but was not present in the request when Segment parameter is present",
         id="segment without total",
     ),
     pytest.param(
         {"Segment": 0},
-        ONE_ERROR + "The TotalSegments parameter is required but was not present in the request when Segment parameter "
-        "is present",
+        "The TotalSegments parameter is required but was not present in the request when Segment parameter is present",
         id="segment 0 without total",
     ),
     pytest.param(
         {"TotalSegments": 4},
-        ONE_ERROR + "The Segment parameter is required but was not present in the request when parameter TotalSegments "
-        "is present",
+        "The Segment parameter is required but was not present in the request when parameter TotalSegments is present",
         id="total without segment",
     ),
     pytest.param(
         {"Segment": 5, "TotalSegments": 5},
-        ONE_ERROR
-        + "The Segment parameter is zero-based and must be less than parameter TotalSegments: Segment: 5 is not less "
-        "than TotalSegments: 5",
+        "The Segment parameter is zero-based and must be less than parameter TotalSegments",
         id="segment not below total",
     ),
     pytest.param(
         {"Segment": 0, "TotalSegments": 1_000_001},
-        "1 validation error detected: Value '1000001' at 'totalSegments' failed to satisfy constraint: Member must "
+        "1 validation error detected: Value at 'TotalSegments' failed to satisfy constraint: Member must "
         "have value less than or equal to 1000000",
         id="more than a million segments",
     ),
@@ -266,18 +260,17 @@ REFUSALS = [
     ),
     pytest.param(
         {"ExpressionAttributeValues": values(v=1)},
-        ONE_ERROR + "ExpressionAttributeValues can only be specified when using expressions",
+        "ExpressionAttributeValues can only be specified when using expressions",
         id="values without an expression",
     ),
     pytest.param(
         {"ExpressionAttributeNames": {"#n": "n"}},
-        ONE_ERROR + "ExpressionAttributeNames can only be specified when using expressions",
+        "ExpressionAttributeNames can only be specified when using expressions",
         id="names without an expression",
     ),
     pytest.param(
         {"ProjectionExpression": "n", "AttributesToGet": ["n"]},
-        ONE_ERROR
-        + "Can not use both expression and non-expression parameters in the same request: Non-expression parameters: "
+        "Can not use both expression and non-expression parameters in the same request: Non-expression parameters: "
         "{AttributesToGet} Expression parameters: {ProjectionExpression}",
         id="ProjectionExpression and AttributesToGet",
     ),
@@ -309,7 +302,11 @@ def test_a_start_key_of_another_segment_is_refused(client: Any, table: str) -> N
     other = (segment + 1) % 4
     assert refusal(
         client.scan, TableName=table, Segment=other, TotalSegments=4, ExclusiveStartKey=start["LastEvaluatedKey"]
-    ) == (VALIDATION, STARTING_KEY)
+    ) == (
+        VALIDATION,
+        f"{STARTING_KEY}: Invalid ExclusiveStartKey. Please use ExclusiveStartKey with correct Segment. "
+        f"TotalSegments: 4 Segment: {other}",
+    )
 
 
 def test_scan_of_a_missing_table_fails(client: Any) -> None:

@@ -16,8 +16,7 @@ import boto3
 import pytest
 from botocore import UNSIGNED
 from botocore.config import Config
-from conformance_support import VALIDATION, Tables, client_for, item, put_all, table_request, values
-from refusals import refusal
+from conformance_support import Tables, client_for, item, put_all, table_request
 from table_builder import provisioned
 
 pytestmark = [pytest.mark.cluster, pytest.mark.fast]
@@ -113,25 +112,20 @@ def test_time_to_live_can_be_toggled_repeatedly_without_waiting(tables: Tables) 
         assert status == ("ENABLED" if enabled else "DISABLED")
 
 
-def test_update_size_limit_applies_to_the_resulting_item(tables: Tables) -> None:
-    client, table = tables.client, tables.create("pk")
-    fitting = 400 * 1024 - len("pk") - len("a") - len("v")
-    update = {"TableName": table, "Key": item(pk="a"), "UpdateExpression": "SET v = :v"}
-    client.update_item(**update, ExpressionAttributeValues=values(v="x" * fitting))
-    assert refusal(client.update_item, **update, ExpressionAttributeValues=values(v="x" * (fitting + 1))) == (
-        VALIDATION,
-        "Item size to update has exceeded the maximum allowed size",
-    )
-
-
-def test_error_message_does_not_print_the_request_as_java_objects(tables: Tables) -> None:
-    table = tables.create("pk")
-    requests = {table: [{"PutRequest": {"Item": item(pk=f"k{n}")}} for n in range(26)]}
-    message = refusal(tables.client.batch_write_item, RequestItems=requests).message
-    # DynamoDB prints its Java objects: {table=[WriteRequest(putRequest=PutRequest(item={pk=AttributeValue(s=k0, ...
-    assert message.startswith(f"1 validation error detected: Value '{{{table}=[")
-    assert "AttributeValue(s=k0, n=null, b=null" not in message
-
-
 def test_server_header_is_trizone(client: Any) -> None:
     assert client.list_tables(Limit=1)["ResponseMetadata"]["HTTPHeaders"]["server"] == "trizone"
+
+
+def test_settings_can_be_changed_again_at_once(tables: Tables) -> None:
+    client, table = tables.client, tables.create("pk", **provisioned(read=1, write=1))
+    for units, action in ((3, "ENABLE"), (5, "DISABLE")):
+        client.update_table(TableName=table, **provisioned(read=units, write=units))
+        client.update_contributor_insights(TableName=table, ContributorInsightsAction=action)
+    assert client.describe_table(TableName=table)["Table"]["ProvisionedThroughput"]["ReadCapacityUnits"] == 5
+    assert client.describe_contributor_insights(TableName=table)["ContributorInsightsStatus"] == "DISABLED"
+
+
+def test_provisioned_units_may_exceed_the_default_quota(tables: Tables) -> None:
+    units = tables.client.describe_limits()["TableMaxReadCapacityUnits"] + 1
+    table = tables.create("pk", **provisioned(read=units, write=1))
+    assert tables.client.describe_table(TableName=table)["Table"]["ProvisionedThroughput"]["ReadCapacityUnits"] == units

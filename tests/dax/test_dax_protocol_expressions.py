@@ -101,7 +101,7 @@ def evaluate(request: dict) -> str | list[object]:
     """The engine's error for the request, or its result for each of ITEMS."""
     names, values = request.get("ExpressionAttributeNames"), copy.deepcopy(request.get("ExpressionAttributeValues"))
     try:
-        values = values and canonical_item(values, are_operands=True)
+        values = values and canonical_item(values)
         condition = expressions.parse_condition(request[CONDITION]) if CONDITION in request else None
         update = expressions.parse_update(request[UPDATE]) if UPDATE in request else None
         projection = expressions.parse_projection(request[PROJECTION]) if PROJECTION in request else None

@@ -141,9 +141,8 @@ def test_an_invalid_value_gets_the_same_error_as_over_http(item: object, value: 
     assert refusal(canonical_value, json_value(Decoder().only(cbor2.dumps(item)))) == refusal(canonical_value, value)
 
 
-@pytest.mark.parametrize("is_operand", [False, True])
 @pytest.mark.parametrize("levels", [31, 32, 33, 34, 1000])
-def test_dax_values_have_the_same_nesting_limit_as_in_the_dynamodb_api(levels: int, is_operand: bool) -> None:
+def test_dax_values_have_the_same_nesting_limit_as_in_the_dynamodb_api(levels: int) -> None:
     value = json_value(Decoder().only(b"\x81" * levels + b"\x00"))
-    with refused(message_part="Nesting Levels") if levels > 31 + is_operand else nullcontext():
-        canonical_value(value, is_operand=is_operand)
+    with refused(message_part="Nesting Levels") if levels > 31 else nullcontext():
+        canonical_value(value)

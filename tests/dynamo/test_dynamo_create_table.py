@@ -411,7 +411,8 @@ def test_projected_attributes_are_limited_to_100_across_all_indexes() -> None:
         )
 
     assert len(parse(projecting([20] * 5)).indexes) == 5
-    assert "limit of 100" in refusal(parse, projecting([20] * 5 + [1])).validation_message
+    message = refusal(parse, projecting([20] * 5 + [1])).validation_message
+    assert message.endswith("in all indexes exceeds limit of 100, number of projected attributes:101")
 
 
 def test_resource_policy_is_stored_as_compact_json() -> None:

@@ -46,8 +46,8 @@ UPDATE_EMPTY = (
     NOT_VALID + "The update expression attempted to update a secondary index key to a value that is not supported. "
     "The AttributeValue for a key attribute cannot contain an empty {} value."
 )
-HASH_SIZE = INVALID + "Size of hashkey has exceeded the maximum size limit of2048 bytes"
-RANGE_SIZE = INVALID + "Aggregated size of all range keys has exceeded the size limit of 1024 bytes"
+SIZE = INVALID + "Size limit exceeded for Index Key {} Actual Size: {} bytes Max Size: {} bytes IndexName: {}"
+HASH_SIZE, RANGE_SIZE = SIZE.format("g", 2050, 2048, "zeta"), SIZE.format("t", 1025, 1024, "beta")
 UPDATE_SIZE = INVALID + "The update expression attempted to update the secondary index key beyond allowed size limits."
 UPDATE_TYPE = "The update expression attempted to update the secondary index key to unsupported type"
 
@@ -82,7 +82,7 @@ CASES = [
 
 @pytest.mark.parametrize(("attributes", "put_message", "update_message"), CASES)
 def test_invalid_index_key_value_is_refused(attributes: Item, put_message: str, update_message: str) -> None:
-    assert refusal(check_index_keys, INDEXES, KEY | attributes).validation_message == put_message
+    assert refusal(check_index_keys, INDEXES, KEY | attributes, 1).validation_message == put_message
     for old in (None, KEY, KEY | {"g": {"S": "old"}}):
         assert refusal(check_updated_index_keys, INDEXES, KEY | attributes, old).validation_message == update_message
 
@@ -96,7 +96,7 @@ def test_invalid_index_key_value_is_refused(attributes: Item, put_message: str, 
     ],
 )
 def test_valid_or_missing_index_key_values_are_accepted(attributes: Item) -> None:
-    check_index_keys(INDEXES, KEY | attributes)
+    check_index_keys(INDEXES, KEY | attributes, 1)
     check_updated_index_keys(INDEXES, KEY | attributes, KEY)
 
 
@@ -107,15 +107,16 @@ def test_update_checks_only_the_index_keys_that_it_changes() -> None:
         check_updated_index_keys(INDEXES, invalid | {"g": {"N": "2"}}, invalid)
 
 
-def test_update_setting_an_index_key_to_a_wrong_type_gets_the_same_error_as_put_item() -> None:
+def test_update_setting_an_index_key_to_an_invalid_value_gets_the_same_error_as_put_item() -> None:
     def update(value: dict[str, str]) -> None:
         check_updated_index_keys(INDEXES, KEY | {"g": value}, old=KEY, literal_names={"g"})
 
     assert refusal(update, {"N": "1"}).validation_message == mismatch("g", "S", "N", "zeta")
+    assert refusal(update, {"S": "é" * 1025}).validation_message == HASH_SIZE
     assert refusal(update, {"S": ""}).validation_message == UPDATE_EMPTY.format("string")
 
 
 def test_keys_of_an_index_that_is_being_deleted_are_not_checked() -> None:
-    check_index_keys([index("gone", state=IndexState.DELETING)], KEY | {"g": {"N": "1"}})
+    check_index_keys([index("gone", state=IndexState.DELETING)], KEY | {"g": {"N": "1"}}, 1)
     with refused("ValidationException"):
-        check_index_keys([index("new", state=IndexState.BACKFILLING)], KEY | {"g": {"N": "1"}})
+        check_index_keys([index("new", state=IndexState.BACKFILLING)], KEY | {"g": {"N": "1"}}, 1)

@@ -15,6 +15,7 @@ from dynamo.errors import DynamoError
 from dynamo.limits import VALIDATION_ERRORS_MAX
 from dynamo.requests import operation_names, validator_for
 from dynamo.requests.constraints import violations
+from dynamo.requests.indexes import undefined_keys
 from dynamo.requests.model import input_shape
 
 pytestmark = pytest.mark.unit
@@ -23,7 +24,6 @@ NULL = "Member must not be null"
 PATTERN = "Member must satisfy regular expression pattern: [a-zA-Z0-9_.-]+"
 STRUCTURE_FOUND = "Start of structure or map found where not expected"
 REQUIRED_TABLE_NAME = "The parameter 'TableName' is required but was not present in the request"
-PACKAGE = "com.amazonaws.dynamodb.v20120810."
 ITEM = {"pk": {"S": "x"}}
 
 
@@ -123,33 +123,31 @@ def test_loosely_typed_request_parameters_are_coerced_as_in_dynamodb(operation: 
 @pytest.mark.parametrize(
     ("operation", "body", "message"),
     [
-        pytest.param("PutItem", [], f"Unrecognized collection type class {PACKAGE}PutItemInput", id="a list as body"),
+        pytest.param("PutItem", [], "", id="a list as body"),
         pytest.param("PutItem", "x", "Unexpected field type", id="a string as body"),
         pytest.param("PutItem", None, "Unexpected field type", id="null as body"),
         pytest.param("PutItem", {"TableName": 23}, "NUMBER_VALUE cannot be converted to String", id="number"),
         pytest.param("PutItem", {"TableName": 2.5}, "DECIMAL_VALUE cannot be converted to String", id="fraction"),
         pytest.param("PutItem", {"TableName": True}, "TRUE_VALUE cannot be converted to String", id="boolean"),
-        pytest.param(
-            "PutItem", {"TableName": []}, "Unrecognized collection type class java.lang.String", id="list for string"
-        ),
+        pytest.param("PutItem", {"TableName": []}, "", id="list for string"),
         pytest.param("PutItem", {"TableName": {}}, STRUCTURE_FOUND, id="structure for string"),
         pytest.param("PutItem", {"Item": "x"}, "Unexpected field type", id="string for a map"),
         pytest.param(
             "PutItem",
             {"Item": []},
-            f"Unrecognized collection type java.util.Map<java.lang.String, {PACKAGE}AttributeValue>",
+            "",
             id="list for a map",
         ),
         pytest.param(
             "PutItem",
             {"Expected": []},
-            f"Unrecognized collection type java.util.Map<java.lang.String, {PACKAGE}ExpectedAttributeValue>",
+            "",
             id="list for a map of structures",
         ),
         pytest.param(
             "PutItem",
             {"ExpressionAttributeNames": []},
-            "Unrecognized collection type java.util.Map<java.lang.String, java.lang.String>",
+            "",
             id="list for a map of strings",
         ),
         pytest.param("PutItem", {"Expected": {"a": 5}}, "Unexpected value type in payload", id="element of a map"),
@@ -385,7 +383,7 @@ CAPACITY = "Member must satisfy enum value set: [INDEXES, TOTAL, NONE]"
         pytest.param(
             "CreateTable",
             {"TableName": "abc"},
-            violations_message(("null", "attributeDefinitions", NULL), ("null", "keySchema", NULL)),
+            violations_message(("null", "keySchema", NULL), ("null", "attributeDefinitions", NULL)),
             id="create with a name only",
         ),
         pytest.param(
@@ -420,13 +418,6 @@ CAPACITY = "Member must satisfy enum value set: [INDEXES, TOTAL, NONE]"
             },
             violations_message(
                 (
-                    "'SS'",
-                    "attributeDefinitions.1.member.attributeType",
-                    "Member must satisfy enum value set: [B, N, S]",
-                ),
-                ("null", "attributeDefinitions.2.member.attributeName", NULL),
-                ("null", "attributeDefinitions.2.member.attributeType", NULL),
-                (
                     "'[KeySchemaElement(attributeName=pk, keyType=HASH), "
                     "KeySchemaElement(attributeName=pk, keyType=RANGE), "
                     "KeySchemaElement(attributeName=pk, keyType=INVALID)]'",
@@ -434,6 +425,13 @@ CAPACITY = "Member must satisfy enum value set: [INDEXES, TOTAL, NONE]"
                     "Member must have length less than or equal to 2",
                 ),
                 ("'INVALID'", "keySchema.3.member.keyType", "Member must satisfy enum value set: [HASH, RANGE]"),
+                (
+                    "'SS'",
+                    "attributeDefinitions.1.member.attributeType",
+                    "Member must satisfy enum value set: [B, N, S]",
+                ),
+                ("null", "attributeDefinitions.2.member.attributeName", NULL),
+                ("null", "attributeDefinitions.2.member.attributeType", NULL),
             ),
             id="elements of lists",
         ),
@@ -482,4 +480,17 @@ def test_arbitrary_json_is_accepted_or_refused_with_a_client_error(data: st.Data
         assert validate(operation, deepcopy(validated)) == validated
         return
     assert raised.code in ("ValidationException", "SerializationException")
-    assert raised.message
+    assert raised.message or raised.code == "SerializationException"
+
+
+def test_invalid_table_class_and_export_format_get_dynamodbs_messages() -> None:
+    table = {"TableName": "abc", "AttributeDefinitions": [], "KeySchema": [{"AttributeName": "a", "KeyType": "HASH"}]}
+    message = refusal(validate, "CreateTable", table | {"TableClass": "FAST"}).message
+    assert message.startswith("Invalid table-class parameter provided.")
+    export = {"TableArn": "abc", "S3Bucket": "reports", "ExportFormat": "CSV"}
+    assert refusal(validate, "ExportTableToPointInTime", export).message.endswith("[ION, DYNAMODB_JSON]")
+
+
+def test_undefined_keys_are_listed_in_the_order_of_a_java_set() -> None:
+    message = undefined_keys(["pk", "lsi_sk"], ["pk", "sk"]).message
+    assert message.endswith("Keys: [lsi_sk, pk], AttributeDefinitions: [sk, pk]")

@@ -326,7 +326,7 @@ def test_add_takes_sets_and_numbers_and_delete_takes_only_sets(operator: str, ty
     else:
         assert refusal(check, **request).validation_message == (
             "Invalid UpdateExpression: Incorrect operand type for operator or function; "
-            f"operator: {operator}, operand type: {long_name}"
+            f"operator: {operator}, operand type: {long_name}, typeSet: ALLOWED_FOR_ADD_OPERAND"
         )
 
 

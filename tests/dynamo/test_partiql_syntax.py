@@ -172,8 +172,18 @@ def test_malformed_statement_is_refused(statement: str, message: str) -> None:
         pytest.param('SELECT * FROM ""', "Path component cannot be an empty string", id="an empty table name"),
         pytest.param(
             "INSERT INTO \"tab\".\"idx\" VALUE {'pk': 'w'}",
-            "FROM clause may only contain a single table name in data manipulation statements",
+            "FROM clause may only contain a single table name in data manipulation statements at 1:13:5",
             id="INSERT into an index",
+        ),
+        pytest.param(
+            "INSERT INTO tab VALUE {'pk': 'w', 'on': yes}",
+            "Unsupported data type: yes under key root at 1:41:3",
+            id="a bare word as a value",
+        ),
+        pytest.param(
+            "UPDATE tab SET l[-1] = 0 WHERE pk = 'w'",
+            "List index is not within the allowable range; index: [-1] at 1:19:1",
+            id="a negative index",
         ),
         pytest.param(
             "UPDATE \"tab\".\"idx\" SET a = 'z' WHERE pk = 'p'",
@@ -258,7 +268,7 @@ def test_invalid_assignment_is_refused(assignment: str, message: str) -> None:
         (
             "attribute_type(total, 'X')",
             [],
-            "Invalid attribute type name found; type: X, valid types: {B,NULL,SS,BOOL,L,BS,N,NS,S,M}",
+            "Invalid attribute type name found; type: X, valid types: {N,BS,L,B,NULL,M,S,SS,NS,BOOL}",
         ),
         (
             f"flag IN [{', '.join(['1'] * 101)}]",
@@ -335,9 +345,10 @@ def test_recursion_error_in_the_parser_is_reported_as_too_deep_nesting() -> None
 )
 @pytest.mark.parametrize("digits", ["9" * 5000, "2147483648"], ids=["5,000 digits", "over 31 bits"])
 def test_out_of_range_list_index_is_refused_however_many_digits_it_has(statement: str, digits: str) -> None:
+    place = f"1:{statement.index('{') + 1}:{len(digits)}"
     assert (
         refusal(prepare, statement.format(digits)).validation_message
-        == f"List index is not within the allowable range; index: [{digits}]"
+        == f"List index is not within the allowable range; index: [{digits}] at {place}"
     )
 
 
@@ -384,3 +395,23 @@ def test_doubled_quotes_are_unescaped_and_comments_are_ignored() -> None:
     assert bind(statement, []) == {":0": {"S": "it's -- here"}, ":1": {"N": "1"}}
     assert statement.where is not None
     assert set(statement.where.names.values()) == {"a", 'b"c'}
+
+
+@pytest.mark.parametrize(
+    ("statement", "message"),
+    [
+        ("SELECT *", NOT_WELL_FORMED + "Expected FROM after SELECT list"),
+        ("SELECT * FROM tab;;", NOT_WELL_FORMED + "Unexpected token after semicolon. (Only one query is allowed.)"),
+        ("INSERT INTO tab VALUE {'pk': 1e}", NOT_WELL_FORMED),
+        ("INSERT INTO tab VALUE {'pk': 1", NOT_WELL_FORMED + "Expected RIGHT_CURLY"),
+        ("INSERT INTO tab VALUE {'pk': <<1}", NOT_WELL_FORMED + "Expected RIGHT_DOUBLE_ANGLE_BRACKET"),
+        ("DROP TABLE tab", "Unsupported operation: DropTable"),
+        (
+            "SELECT * FROM tab WHERE abc IS INT4",
+            "Unsupported data type for IS operator: Integer4Type. Supported data types are "
+            "[MISSING, NULL, BOOLEAN, BLOB, STRING, NUMERIC, STRUCT, TUPLE, LIST] at 1:25:3",
+        ),
+    ],
+)
+def test_incomplete_or_unsupported_statement_is_refused(statement, message):
+    assert refusal(prepare, statement).validation_message == message

@@ -54,7 +54,7 @@ def read(text: str, values: dict[str, Any] | None = None, names: dict[str, str] 
     ).key_conditions
 
 
-OPERATOR = "Invalid operator used in KeyConditionExpression: "
+OPERATOR = "Invalid KeyConditionExpression: Invalid operator used in KeyConditionExpression"
 CONDITION = "Invalid condition in KeyConditionExpression: "
 NESTED = "Invalid KeyConditionExpression: KeyConditionExpressions cannot contain nested operations"
 PATHS = "Invalid KeyConditionExpression: KeyConditionExpressions cannot have conditions on nested attributes"
@@ -67,14 +67,14 @@ TWICE = "Invalid KeyConditionExpression: KeyConditionExpressions must only conta
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        ("a > b and size(b) > c or a > c", OPERATOR + "OR"),
-        ("a in (b, size(c), d)", OPERATOR + "IN"),
-        ("attribute_exists(a)", OPERATOR + "attribute_exists"),
-        ("attribute_not_exists(a)", OPERATOR + "attribute_not_exists"),
-        ("contains(a.d, b)", OPERATOR + "contains"),
-        ("not a > b", OPERATOR + "NOT"),
-        ("not not a > :a", OPERATOR + "NOT"),
-        ("a <> b", OPERATOR + "<>"),
+        ("a > b and size(b) > c or a > c", OPERATOR),
+        ("a in (b, size(c), d)", OPERATOR),
+        ("attribute_exists(a)", OPERATOR),
+        ("attribute_not_exists(a)", OPERATOR),
+        ("contains(a.d, b)", OPERATOR),
+        ("not a > b", OPERATOR),
+        ("not not a > :a", OPERATOR),
+        ("a <> b", OPERATOR),
         (":a between size(b) and size(a) and b > :b", CONDITION + "BETWEEN" + FIRST),
         ("begins_with(:a, b) and a > :b", CONDITION + "begins_with" + FIRST),
         ("size(b) > a AND a.b > b AND b > c", NESTED),
@@ -90,7 +90,7 @@ TWICE = "Invalid KeyConditionExpression: KeyConditionExpressions must only conta
         (":a > b AND :a < :b", CONDITION + "No key attribute specified"),
         ("b > :a AND b < :a and c = :a and d = :a", TWICE),
         ("(a > :a and b > :a) and (b > :a and c > :a)", TWICE),
-        ("a > :a and a < :a or b = :a", OPERATOR + "OR"),
+        ("a > :a and a < :a or b = :a", OPERATOR),
         ("a = :a and a = :a and b <> :a", TWICE),
     ],
 )
@@ -218,6 +218,7 @@ def legacy(operator: str, *values: dict[str, Any]) -> dict[str, Any]:
         ),
         (
             {"a": legacy("BETWEEN", {"S": "b"}, {"S": "a"})},
+            "One or more parameter values were invalid: "
             "The BETWEEN condition was provided a range where the lower bound is greater than the upper bound",
         ),
         (
@@ -238,7 +239,7 @@ def test_legacy_operator_that_defines_no_key_range_is_refused(operator: str) -> 
     values = [] if "NULL" in operator else [{"S": "a"}]
     conditions = key_conditions_of_parameter({"a": legacy(operator, *values)})
     assert refusal(bind_key_conditions, conditions, HASH).validation_message == (
-        "Attempted conditional constraint is not an indexable operation"
+        "One or more parameter values were invalid: Attempted conditional constraint is not an indexable operation"
     )
 
 

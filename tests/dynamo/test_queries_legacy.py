@@ -182,6 +182,7 @@ def test_expected_parameter_supports_value_exists_and_comparison_operator_forms(
         ),
         (
             legacy("BETWEEN", {"N": "4"}, {"N": "3"}),
+            "One or more parameter values were invalid: "
             "The BETWEEN condition was provided a range where the lower bound is greater than the upper bound",
         ),
     ],

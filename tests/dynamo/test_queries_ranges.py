@@ -222,7 +222,7 @@ def conditions(**given: str) -> dict[str, AttributeCondition]:
         (GLOBAL, conditions(c="= b"), key(a="a", b="a", c="a"), OUTSIDE),
         (COMPOUND, conditions(c="= a", d="= a"), key(a="a", b="a", c="c", d="a"), ONE_ROW),
         (COMPOUND, conditions(c="= a", d="> b"), key(a="a", b="a", c="b", d="a"), NO_MATCH),
-        (RANGE, conditions(a="= a"), {"a": {"S": "a"}, "b": {"S": ""}}, INVALID),
+        (RANGE, conditions(a="= a"), {"a": {"S": "a"}, "b": {"S": ""}}, f"{EMPTY} b"),
         (HASH, conditions(a="= a"), key(a="a"), NOTHING_FOLLOWS),
         (HASH, conditions(a="= a"), key(a="b"), NOTHING_FOLLOWS),
         (RANGE, conditions(a="= a", b="= m"), key(a="a", b="m"), NOTHING_FOLLOWS),
@@ -261,7 +261,8 @@ def test_pages_of_a_query_neither_skip_nor_repeat(kind: KeyType, layout_name: st
     ("layout", "start", "expected"),
     [
         (HASH, {}, INVALID),
-        (HASH, key(a="n1"), INVALID),
+        (HASH, key(a="n1"), f"{INVALID}: The provided key element does not match the schema"),
+        (HASH, key(a=""), f"{EMPTY} a"),
         (RANGE, key(a="a", z="a"), INVALID),
         (LOCAL, key(a="a", z="1"), INVALID),
         (LOCAL, key(a="n1", x="1", y="1"), INVALID),
@@ -289,16 +290,19 @@ def test_a_start_key_of_another_segment_is_refused() -> None:
     start = key(a="1")
     own = 0 if entry_key_of(HASH, start)[0] < 128 else 1
     assert scan_range(HASH, start, segment=own, total_segments=2).start == entry_key_of(HASH, start) + b"\x00"
-    assert refusal(scan_range, HASH, start, segment=1 - own, total_segments=2).validation_message == INVALID
+    assert refusal(scan_range, HASH, start, segment=1 - own, total_segments=2).validation_message == (
+        f"{INVALID}: Invalid ExclusiveStartKey. Please use ExclusiveStartKey with correct Segment. "
+        f"TotalSegments: 2 Segment: {1 - own}"
+    )
 
 
 @pytest.mark.parametrize(
     ("value", "expected"),
     [
         ({}, f"{INVALID}: Supplied AttributeValue is empty, must contain exactly one of the supported datatypes"),
-        ({"SS": []}, "One or more parameter values were invalid: An string set  may not be empty"),
+        ({"SS": []}, f"{INVALID}: One or more parameter values were invalid: An string set  may not be empty"),
         ({"NS": []}, "One or more parameter values were invalid: An number set  may not be empty"),
-        ({"SS": ["a", "a"]}, f'{PARAMETER} Input collection ["a", "a"] contains duplicates.'),
+        ({"SS": ["a", "a"]}, f"{PARAMETER} Input collection [a, a] contains duplicates."),
         ({"N": "b"}, "The parameter cannot be converted to a numeric value: b"),
     ],
 )
@@ -308,7 +312,7 @@ def test_malformed_value_in_exclusive_start_key_is_refused(value: Any, expected:
 
 def test_start_key_with_an_empty_attribute_name_is_refused() -> None:
     nameless = {"": {"S": "a"}}
-    assert refusal(canonical_start_key, nameless).validation_message == "Empty attribute name"
+    assert refusal(canonical_start_key, nameless).validation_message == f"{INVALID}: Empty attribute name"
 
 
 @pytest.mark.parametrize(

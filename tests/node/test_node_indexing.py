@@ -130,7 +130,7 @@ def test_write_response_reports_index_capacity_units_and_item_collection_size(
     [
         pytest.param("SET v = :v", {"N": "1"}, "Type mismatch for Index Key v Expected: S Actual: N", id="wrong type"),
         pytest.param("SET v = :v", {"S": ""}, "cannot contain an empty string value", id="empty"),
-        pytest.param("SET v = :v", {"S": "x" * 3000}, "beyond allowed size limits", id="oversized"),
+        pytest.param("SET v = :v", {"S": "x" * 3000}, "Size limit exceeded for Index Key v", id="oversized"),
     ],
 )
 def test_an_update_that_makes_an_index_key_invalid_is_refused(

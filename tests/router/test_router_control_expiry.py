@@ -33,7 +33,8 @@ def test_time_to_live_is_turned_on_and_off(bench: Bench) -> None:
     )
     assert refusal(bench.call, "UpdateTimeToLive", **update("", enabled=True)) == (
         VALIDATION,
-        "TimeToLiveSpecification.AttributeName must be non empty",
+        "1 validation error detected: Value '' at 'timeToLiveSpecification.attributeName' failed to satisfy "
+        "constraint: Member must have length greater than or equal to 1",
     )
     response = bench.call("UpdateTimeToLive", **update("at", enabled=True))
     assert response == {"TimeToLiveSpecification": {"AttributeName": "at", "Enabled": True}}

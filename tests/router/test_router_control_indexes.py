@@ -269,7 +269,7 @@ ONLY_UPDATES = (
         pytest.param({"ProvisionedThroughput": UNITS}, (VALIDATION, NEITHER), id="units for an on-demand table"),
         pytest.param(
             {"ProvisionedThroughput": UNITS, "BillingMode": "PAY_PER_REQUEST"},
-            (VALIDATION, NEITHER),
+            (VALIDATION, INVALID + "ProvisionedThroughput cannot be specified when BillingMode is PAY_PER_REQUEST"),
             id="on demand with units",
         ),
         pytest.param(
@@ -341,7 +341,7 @@ def test_global_index_beyond_the_limit_is_refused(bench: Bench) -> None:
     bench.create_table(*(GlobalIndex(f"index-{number}", "g") for number in range(GLOBAL_INDEXES_MAX)))
     code, message = refusal(bench.update, **GlobalIndex("more", "g").creation())
     assert code == LIMIT
-    assert "per-table limit of 20" in message
+    assert "Number of global secondary indexes exceeds per-table limit of 20" in message
 
 
 def test_stream_cannot_be_enabled_until_the_cluster_upgrade_is_finished(bench: Bench) -> None:

@@ -960,3 +960,10 @@ def test_arbitrary_bytes_never_cause_a_server_error(name: str, body: bytes) -> N
     call = Bench().call(name, body)
     if isinstance(call.responses[0], DynamoError):
         assert call.responses[0].status == 400
+
+
+def test_create_table_says_that_a_table_of_the_same_name_is_still_being_created(bench):
+    call = bench.call("CreateTable", CREATE)
+    bench.catalog.tables.add(table_id=20, name="fresh", state=catalog_pb2.TABLE_CREATING)
+    bench.complete(item=catalog_result(bench, catalog_pb2.CATALOG_TABLE_EXISTS))
+    assert call.error.message == "Attempt to change a resource which is still in use: Table is being created: fresh"

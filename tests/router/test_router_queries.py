@@ -417,7 +417,7 @@ def test_scan_of_a_dropped_table_is_not_found(bench: Any) -> None:
         ),
         (
             {"ScanFilter": {}, "FilterExpression": "attribute_exists(a)"},
-            ONE_ERROR + MIXED + "Non-expression parameters: {ScanFilter} Expression parameters: {FilterExpression}",
+            MIXED + "Non-expression parameters: {ScanFilter} Expression parameters: {FilterExpression}",
         ),
         (
             {"FilterExpression": "pk.a = :a", "ExpressionAttributeValues": {":a": {"S": "a"}}},

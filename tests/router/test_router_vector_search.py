@@ -209,8 +209,8 @@ def test_uneven_key_distribution_does_not_trigger_the_search_size_limit(store_be
     """Like a partial copy by a parallel Scan, it is as dense as an oversized index at the start of each segment."""
     fractions = [number / 2000 for number in range(2000) if number / 2000 * segments % 1 < 0.3]
     bench = sampled_bench(store_bench, fractions)
-    response = bench.call("SearchVectors", SEARCH | {"TopK": 1, "ReturnConsumedCapacity": "TOTAL"}).response
-    assert response["ConsumedCapacity"] == {"VectorSearchRequestBytes": len(fractions) * 100_002}
+    response = bench.call("SearchVectors", SEARCH | {"TopK": 1}).response
+    assert len(response["SearchResults"]) == 1
     assert any(operation.range.count_only for operation in bench.served)
 
 
@@ -248,8 +248,6 @@ def test_vector_search_is_refused_if_large_items_push_the_response_over_16_mb(st
     table = store_bench.call("DescribeTable", {"TableName": "docs"}).response["Table"]
     (index,) = table["VectorIndexes"]
     assert (table["TableSizeBytes"], index["IndexSizeBytes"], index["ItemCount"]) == (size, size, 49)
-    response = store_bench.call("SearchVectors", SEARCH | {"TopK": 1, "ReturnConsumedCapacity": "TOTAL"}).response
-    assert response["ConsumedCapacity"] == {"VectorSearchRequestBytes": size}
     assert "exceed the limit of 16 MB" in store_bench.call("SearchVectors", SEARCH).error.message
 
 
@@ -313,5 +311,38 @@ def test_query_scan_and_partiql_refuse_a_vector_index(store_bench: Any, state: i
     statement = {"Statement": """SELECT * FROM "docs"."near" WHERE tenant = 'red'"""}
     assert store_bench.call("Query", query).error.message == f"Query {text}."
     store_bench.pass_ms(CATALOG_READ_INTERVAL_MS_MAX)
-    assert store_bench.call("Scan", scan).error.message == f"Scan {text}"
+    assert store_bench.call("Scan", scan).error.message == f"Scan {text}."
     assert store_bench.call("ExecuteStatement", statement).error.message == f"Scan {text}"
+
+
+@pytest.mark.parametrize(
+    ("members", "size"),
+    [({"TopK": 1, "ProjectionExpression": "pk"}, 1024), ({"TopK": 1}, 5000), ({"TopK": 10}, 50_000)],
+)
+def test_a_search_is_charged_for_what_it_returns(store_bench, members, size):
+    add_table(store_bench)
+    for number in range(20):
+        store(store_bench, number, padding={"S": "x" * 5000})
+    response = store_bench.call("SearchVectors", SEARCH | members | {"ReturnConsumedCapacity": "TOTAL"}).response
+    assert response["ConsumedCapacity"] == {"VectorSearchRequestBytes": pytest.approx(size, rel=0.05)}
+
+
+@pytest.mark.parametrize("number", ["7", "7" * 38])
+def test_every_read_counts_four_bytes_for_each_dimension(store_bench, number):
+    add_table(store_bench, Dimensions=4096)
+    store(store_bench, 1, (number,) * 4096)
+    table, key = {"TableName": "docs", "ConsistentRead": True}, {"pk": {"N": "1"}}
+
+    def units(operation, request):
+        consumed = store_bench.call(operation, request | {"ReturnConsumedCapacity": "TOTAL"}).response[
+            "ConsumedCapacity"
+        ]
+        return (consumed[0] if isinstance(consumed, list) else consumed)["CapacityUnits"]
+
+    assert units("GetItem", table | {"Key": key}) == 5
+    assert units("BatchGetItem", {"RequestItems": {"docs": {"Keys": [key], "ConsistentRead": True}}}) == 5
+    assert (
+        units("Query", table | {"KeyConditionExpression": "pk = :k", "ExpressionAttributeValues": {":k": key["pk"]}})
+        == 5
+    )
+    assert units("Scan", table) == 5

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from wire import catalog_pb2
+
 pytestmark = pytest.mark.unit
 
 ONE_ERROR = "1 validation error detected: "
@@ -41,7 +43,6 @@ def newer_requests(value):
     yield "", "Query", TABLE | operand("KeyConditionExpression", value)
     yield "", "Query", TABLE | BY_KEY | {"QueryFilter": equal}
     yield "", "Query", TABLE | BY_KEY | {"ExclusiveStartKey": {"pk": value}}
-    yield "", "Scan", TABLE | {"ExclusiveStartKey": {"pk": value}}
     yield "", "TransactGetItems", {"TransactItems": [{"Get": TABLE | {"Key": {"pk": value}}}]}
     yield "", "TransactWriteItems", {"TransactItems": [{"Put": TABLE | {"Item": KEY | {"v": value}}}]}
     check = TABLE | {"Key": KEY} | operand("ConditionExpression", value)
@@ -97,8 +98,18 @@ def test_attribute_values_without_an_expression_get_the_dynamodb_error_message(e
     unused = TABLE | {"ExpressionAttributeValues": {":v": {"S": "v"}}}
     assert error_message("DeleteItem", unused | {"Key": KEY}) == ONE_ERROR + text
     assert error_message("Query", unused) == text
-    assert error_message("Scan", unused) == ONE_ERROR + text
-    assert error_message("TransactWriteItems", {"TransactItems": [{"Delete": unused | {"Key": KEY}}]}) == text
+    assert error_message("Scan", unused) == text
+
+
+@pytest.mark.parametrize(
+    "unused", [{"ExpressionAttributeNames": {"#n": "n"}}, {"ExpressionAttributeValues": {":v": KEY["pk"]}}]
+)
+def test_transaction_action_without_an_expression_may_have_placeholders(store_bench, error_message, unused):
+    delete = {"TableName": "absent", "Key": KEY} | unused
+    answer = store_bench.call("TransactWriteItems", {"TransactItems": [{"Delete": delete}]})
+    assert answer.error.code == "ResourceNotFoundException"
+    delete["ConditionExpression"] = "attribute_exists(pk)"
+    assert "unused in expressions" in error_message("TransactWriteItems", {"TransactItems": [{"Delete": delete}]})
 
 
 def nested(levels):
@@ -119,9 +130,29 @@ def test_the_error_for_an_oversized_expression_omits_its_size(error_message):
     assert error_message("GetItem", read | {"Key": KEY}) == error_message("Scan", read) == text
 
 
-@pytest.mark.parametrize("key", [{}, {"other": {"S": "a"}}, {"pk": {"N": "1"}}, {"pk": {"S": ""}}])
+@pytest.mark.parametrize("key", [{}, {"other": {"S": "a"}}, KEY | {"other": {"S": "a"}}])
 def test_invalid_exclusive_start_key_gets_a_generic_error_message(error_message, key):
     assert error_message("Scan", TABLE | {"ExclusiveStartKey": key}) == "The provided starting key is invalid"
+
+
+def test_scan_blames_an_index_for_an_empty_start_key_if_the_table_has_one(store_bench, error_message):
+    store_bench.add_table("indexed", "pk S", store_bench.index("by_tag", catalog_pb2.INDEX_GLOBAL, "tag S"))
+    read = {"TableName": "indexed", "ExclusiveStartKey": {"pk": {"S": ""}}}
+    assert error_message("Scan", read).endswith("an empty string value. IndexName: by_tag, IndexKey: pk")
+    assert error_message("Query", read | BY_KEY).endswith("an empty string value. Key: pk")
+
+
+def test_filter_may_descend_into_the_key_of_an_index_that_is_not_read(store_bench, error_message):
+    store_bench.add_table("indexed", "pk S", store_bench.index("by_tag", catalog_pb2.INDEX_GLOBAL, "tag S"))
+    read = {"TableName": "indexed", "FilterExpression": "attribute_exists(tag.part)"}
+    assert store_bench.call("Scan", read).response["Count"] == 0
+    assert store_bench.call("Query", read | BY_KEY).response["Count"] == 0
+    assert error_message("Scan", read | {"IndexName": "by_tag"}).endswith("are not allowed: IndexKey: tag")
+
+
+def test_query_reports_an_empty_list_of_attributes_without_its_value(error_message):
+    message = error_message("Query", TABLE | BY_KEY | {"AttributesToGet": []})
+    assert message.startswith(f"{ONE_ERROR}Value at 'AttributesToGet' failed to satisfy constraint")
 
 
 @pytest.mark.parametrize(("operation", "action"), [("TransactGetItems", "Get"), ("TransactWriteItems", "Delete")])
@@ -140,12 +171,12 @@ def test_error_for_too_few_or_too_many_transact_items_does_not_echo_the_items(
     [
         ({"Select": "COUNT", "ProjectionExpression": "a"}, f"{ONE_ERROR}Cannot specify the ProjectionExpression"),
         ({"Select": "SPECIFIC_ATTRIBUTES"}, f"{ONE_ERROR}Must specify the AttributesToGet"),
-        ({"Segment": 0}, f"{ONE_ERROR}The TotalSegments parameter is required"),
-        ({"TotalSegments": 1}, f"{ONE_ERROR}The Segment parameter is required"),
-        ({"Segment": 1, "TotalSegments": 1}, f"{ONE_ERROR}The Segment parameter is zero-based"),
-        ({"AttributesToGet": ["a"], "ProjectionExpression": "a"}, f"{ONE_ERROR}Can not use both"),
-        ({"ExpressionAttributeNames": {"#a": "a"}}, f"{ONE_ERROR}ExpressionAttributeNames can only"),
-        ({"ConditionalOperator": "OR"}, f"{ONE_ERROR}ConditionalOperator cannot be used"),
+        ({"Segment": 0}, "The TotalSegments parameter is required"),
+        ({"TotalSegments": 1}, "The Segment parameter is required"),
+        ({"Segment": 1, "TotalSegments": 1}, "The Segment parameter is zero-based"),
+        ({"AttributesToGet": ["a"], "ProjectionExpression": "a"}, "Can not use both"),
+        ({"ExpressionAttributeNames": {"#a": "a"}}, "ExpressionAttributeNames can only"),
+        ({"ConditionalOperator": "OR"}, "ConditionalOperator cannot be used"),
         ({"ProjectionExpression": "a", "ExpressionAttributeNames": {}}, "ExpressionAttributeNames must not be empty"),
         ({"FilterExpression": ""}, "Invalid FilterExpression"),
     ],
@@ -185,6 +216,24 @@ def test_a_table_name_that_is_another_resources_arn_is_refused(error_message, re
     assert error_message("BatchGetItem", {"RequestItems": {arn: {"Keys": [KEY]}}}) == f"Invalid TableArn: {arn}"
 
 
+@pytest.mark.parametrize("arn", ["arn:aws::us-east-1:000000000000:table/things", "arn:things"])
+def test_a_table_name_that_is_a_malformed_arn_is_refused_with_the_format(error_message, arn):
+    assert "constraint: Valid ARN format is 'arn:" in error_message("GetItem", {"TableName": arn, "Key": KEY})
+
+
+@pytest.mark.parametrize(
+    ("operation", "action", "path"),
+    [("TransactGetItems", "Get", "get"), ("TransactWriteItems", "Delete", "delete")],
+)
+def test_transaction_cannot_reach_a_table_in_another_region(error_message, operation, action, path):
+    arn = "arn:aws:dynamodb:eu-west-1:000000000000:table/things"
+    actions = [{action: {"TableName": name, "Key": KEY}} for name in ("things", arn)]
+    assert error_message(operation, {"TransactItems": actions}) == (
+        f"{ONE_ERROR}Value '{arn}' at 'transactItems.2.member.{path}.tableName' failed to satisfy constraint: "
+        "Invalid AWS region"
+    )
+
+
 @pytest.mark.parametrize("operation", ["PutResourcePolicy", "GetResourcePolicy", "DeleteResourcePolicy"])
 @pytest.mark.parametrize("arn", ["arn:aws:s3:::bucket", "arn:aws:glue:us-east-1:000000000000:table/things"])
 def test_a_policy_operation_refuses_another_services_arn(error_message, operation, arn):
@@ -218,7 +267,7 @@ def test_a_batch_with_an_invalid_table_name_is_refused(error_message, name):
 
 def test_large_batch_is_truncated_in_the_error_message(error_message):
     writes = [{"PutRequest": {"Item": KEY | {"v": {"S": "é" * 100_000}}}}]
-    assert len(error_message("BatchWriteItem", {"RequestItems": {"a": writes}})) < 5000
+    assert len(error_message("BatchWriteItem", {"RequestItems": {"a": writes}})) < 17_000
 
 
 def test_invalid_table_name_is_reported_even_in_a_very_deeply_nested_batch(error_message):
@@ -294,3 +343,99 @@ def test_invalid_streams_request_is_refused(error_message, operation, members, t
 
 def test_a_table_that_never_existed_has_no_streams(store_bench):
     assert store_bench.call("ListStreams", {"TableName": "absent", "Limit": 100}).response == {"Streams": []}
+
+
+NOT_IN_SET = "Failed to satisfy constraint: Member must satisfy enum value set: "
+RULE = "failed to satisfy constraint: Member must"
+BAD_CAPACITY = f"Value 'X' at 'returnConsumedCapacity' {RULE} satisfy enum value set: [INDEXES, TOTAL, NONE]"
+PUT = TABLE | {"Item": KEY}
+NO_ACTION = {"TransactItems": [{}, {"Put": PUT}], "ReturnConsumedCapacity": "X"}
+LONG_PLACEHOLDER = "#" + "a" * 255 + "-"
+TOO_DEEP = "Nesting Levels have exceeded supported limits"
+
+
+@pytest.mark.parametrize(
+    ("operation", "members", "message"),
+    [
+        ("PutItem", PUT | {"ConditionalOperator": "X"}, f"{ONE_ERROR}{NOT_IN_SET}[ALL, OR]"),
+        (
+            "PutItem",
+            PUT | {"ReturnValues": "X"},
+            f"{ONE_ERROR}{NOT_IN_SET}[ALL_OLD, UPDATED_OLD, ALL_NEW, UPDATE_NEW, NONE]",
+        ),
+        (
+            "SearchVectors",
+            TABLE | {"IndexName": "near", "TopK": 1, "SearchVector": [{"N": "1"}], "ReturnConsumedCapacity": "X"},
+            BAD_CAPACITY,
+        ),
+        (
+            "UpdateItem",
+            {"TableName": "", "Key": KEY, "ReturnConsumedCapacity": "X"},
+            f"2 validation errors detected: {BAD_CAPACITY}; "
+            f"Value '' at 'tableName' {RULE} have length greater than or equal to 1",
+        ),
+        (
+            "Scan",
+            TABLE | {"Segment": 0, "TotalSegments": 1_000_001},
+            f"{ONE_ERROR}Value at 'TotalSegments' {RULE} have value less than or equal to 1000000",
+        ),
+        (
+            "TransactWriteItems",
+            NO_ACTION,
+            "2 validation errors detected: Value '' at 'transactItems' failed to satisfy constraint: "
+            f"TransactWriteRequest should contain Delete or Put or Update or ConditionCheck; {BAD_CAPACITY}",
+        ),
+        (
+            "TransactWriteItems",
+            NO_ACTION | {"ClientRequestToken": "t" * 37},
+            f"{ONE_ERROR}Value at 'ClientRequestToken' {RULE} have length less than or equal to 36",
+        ),
+        (
+            "GetItem",
+            TABLE | {"Key": KEY, "ProjectionExpression": "#", "ExpressionAttributeNames": {"#": "a"}},
+            'ExpressionAttributeNames contains invalid key: Syntax error; key: "#"',
+        ),
+        (
+            "GetItem",
+            TABLE | {"Key": KEY, "ProjectionExpression": "a", "ExpressionAttributeNames": {LONG_PLACEHOLDER: "a"}},
+            "ExpressionAttributeNames contains invalid key: The expression attribute map contains a key that is too "
+            "long; size of key: 257",
+        ),
+        (
+            "PutItem",
+            PUT | operand("ConditionExpression", nested(33)) | {"ExpressionAttributeNames": {"#a": ""}},
+            f"{ONE_ERROR}ExpressionAttributeNames contains invalid value: Empty attribute name for key #a",
+        ),
+        ("ExecuteStatement", {"Statement": "INSERT INTO things VALUE {'pk': ?}", "Parameters": [nested(33)]}, TOO_DEEP),
+    ],
+)
+def test_errors_that_an_operation_words_or_orders_in_its_own_way(error_message, operation, members, message):
+    assert error_message(operation, members) == message
+
+
+def test_no_parameter_accepts_a_value_of_33_levels(error_message):
+    for _, operation, request in newer_requests(nested(33)):
+        assert TOO_DEEP in error_message(operation, request), request
+
+
+def test_a_batch_write_is_quoted_as_java_objects(error_message):
+    writes = [{"PutRequest": {"Item": {"pk": {"SS": ["a", "b"]}}}}]
+    assert error_message("BatchWriteItem", {"RequestItems": {"t": writes}}).startswith(
+        f"{ONE_ERROR}Value '{{t=[WriteRequest(putRequest=PutRequest(item={{pk=AttributeValue(s=null, n=null, b=null, "
+        "iNT=null, dECIMAL=null, dOUBLE=null, sS=[a, b], nS=null, bS=null, iNTSET=null, dECIMALSET=null, "
+        "dOUBLESET=null, m=null, l=null, nULL=null, bOOL=null)}, workloadProfileName=null), deleteRequest=null)]}' at"
+    )
+
+
+@pytest.mark.parametrize("level", [b'{"L":[%b]}', b'{"M":{"a":%b}}'])
+def test_quoting_a_very_deeply_nested_batch_write_does_not_exhaust_the_stack(error_message, level):
+    deep = b'{"S":"a"}'
+    for _ in range(500):
+        deep = level % deep
+    body = b'{"RequestItems":{"a":[{"PutRequest":{"Item":{"pk":%b}}}]}}' % deep
+    assert "Map keys must" in error_message("BatchWriteItem", body)
+
+
+def test_put_item_reports_a_missing_table_before_an_oversized_item(store_bench):
+    request = {"TableName": "absent", "Item": KEY | {"v": {"S": "x" * 409_600}}}
+    assert store_bench.call("PutItem", request).error.code == "ResourceNotFoundException"

@@ -13,7 +13,7 @@ from typing import Any, Final, Literal
 
 import orjson
 
-from dynamo.indexes import IndexDefinition, IndexKind, IndexState
+from dynamo.indexes import IndexDefinition, IndexKind, IndexState, vector_dimensions
 from dynamo.keys import KeyAttribute, KeySchema, KeyType
 from dynamo.vectors import VectorDefinition
 from wire import catalog_pb2 as pb
@@ -87,6 +87,11 @@ class TableInfo:
     @property
     def vector_indexes(self) -> tuple[IndexDefinition, ...]:
         return tuple(index for index in self.indexes if index.vector is not None)
+
+    @property
+    def vector_dimensions(self) -> dict[str, int]:
+        """The dimensions of each attribute that has a vector index."""
+        return vector_dimensions(self.indexes) if self.indexes else {}
 
     @property
     def attribute_types(self) -> dict[str, KeyType]:

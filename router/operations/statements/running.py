@@ -14,15 +14,13 @@ import orjson
 
 from dynamo.errors import DynamoError, validation
 from dynamo.limits import PAGE_BYTES_MAX
-from dynamo.partiql import Position, Read, SelectPlan, Write, select_columns
+from dynamo.partiql import Position, Read, SelectPlan, Write, select_columns, unprefixed
 from dynamo.partiql.error_texts import INVALID_NEXT_TOKEN, duplicate_item
 from dynamo.throttling import THROTTLING_CODES
 from dynamo.values import Item
 from router.counts import Subject
 from router.operations.call import Call, Services
 from router.operations.statements.preparation import Permit
-
-_NESTING = "Nesting Levels have exceeded supported limits"
 
 
 class InnerCall:
@@ -210,9 +208,7 @@ def _write_error(write: Write, error: DynamoError) -> DynamoError:
     """Convert the error of a native write to the error that PartiQL reports."""
     if write.duplicate and error.code == "ConditionalCheckFailedException":
         return duplicate_item()
-    if error.code == "ValidationException" and error.message.startswith(f"{_NESTING}:"):
-        return validation(_NESTING)
-    return error
+    return unprefixed(error)
 
 
 def added_capacity(left: dict[str, Any] | None, right: dict[str, Any]) -> dict[str, Any]:
