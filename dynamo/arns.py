@@ -30,6 +30,12 @@ def root_arn() -> str:
     return f"arn:aws:iam::{_account}:root"
 
 
+def scaling_role_arn() -> str:
+    """Return the ARN of the service-linked role that auto scaling uses by default."""
+    path = "aws-service-role/dynamodb.application-autoscaling.amazonaws.com"
+    return f"arn:aws:iam::{_account}:role/{path}/AWSServiceRoleForApplicationAutoScaling_DynamoDBTable"
+
+
 def table_arn(region: str, name: str) -> str:
     return f"arn:aws:dynamodb:{region}:{_account}:table/{name}"
 

@@ -137,7 +137,7 @@ def kms_error(code: str, message: str, replica_region: str = "") -> DynamoError:
     return DynamoError(
         code if is_denied else "ValidationException",
         f"KMS {kind} error{place}: com.amazonaws.services.kms.model.{'AWSKMSException' if is_denied else code}: "
-        f"{message} (Service: AWSKMS; Status Code: 400; Error Code: {code}; Proxy: null)",
+        f"{message} (Service: AWSKMS; Status Code: 400; Error Code: {code}; Request ID: null; Proxy: null)",
     )
 
 

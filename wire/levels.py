@@ -113,6 +113,8 @@ FAULT_LIST_LEVEL = 13
 CATALOG_CHANGES_LEVEL = 13
 # The only router of a cluster can create and delete a table in one step (`has_one_router`).
 ONE_STEP_TABLES_LEVEL = 13
+# A table's settings have the time of its second-to-last change of class, which limits further changes.
+CLASS_CHANGES_LEVEL = 13
 
 # The level that each CatalogCommand requires. An older catalog replica would ignore an unknown command and diverge.
 # `set_level` requires none, because it is proposed only when every process supports the new level.

@@ -38,7 +38,7 @@ def canonical_policy(text: str) -> str:
     return orjson.dumps(document).decode()
 
 
-def check_expected_revision(current: dict[str, Any] | None, expected: str | None, arn: str, table_name: str) -> None:
+def check_expected_revision(current: dict[str, Any] | None, expected: str | None, table_name: str) -> None:
     """Raise PolicyNotFoundException unless the current policy has the `expected` revision, if one is given.
 
     `current` has the keys Policy and RevisionId, or is None if there is no policy.
@@ -46,7 +46,9 @@ def check_expected_revision(current: dict[str, Any] | None, expected: str | None
     if expected is None or (current is None and expected == NO_POLICY):
         return
     if current is None:
-        raise policy_not_found(arn)
+        raise policy_not_found(
+            f"Requested update for policy with revision id {expected}, but table {table_name} has no associated policy."
+        )
     revision = current["RevisionId"]
     if expected == NO_POLICY:
         raise policy_not_found(

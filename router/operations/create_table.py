@@ -20,12 +20,13 @@ from router.operations.call import Call, Services
 from router.operations.catalog_command import submit_command
 from router.operations.change_table import info_of
 from router.operations.index_messages import index_messages, key_message
+from router.operations.index_updates import IN_USE
 from router.operations.resource_policy import new_policy
 from router.operations.stream_specification import new_stream, stream_settings
 from router.operations.table_description import LAST_ON_DEMAND_MS, describe
 from router.operations.tables import locate_table, require_level
 from router.operations.tasks import run_as_task
-from topology.catalog.tables import SYSTEM_REGION, TableInfo, TablesByName
+from topology.catalog.tables import CREATING, SYSTEM_REGION, TableInfo, TablesByName
 from wire import catalog_pb2 as pb
 from wire.levels import VECTORS_LEVEL
 
@@ -90,7 +91,7 @@ def created_table(services: Services, result: pb.CatalogResult, name: str, uuid:
     outcome = result.outcome
     # An existing table with our UUID means that an earlier attempt succeeded.
     if outcome not in (pb.CATALOG_OK, pb.CATALOG_TABLE_EXISTS) or result.table.uuid != uuid:
-        raise _refusal(outcome, name, services.tables_max)
+        raise _refusal(result, name, services.tables_max)
     return info_of(result.table)
 
 
@@ -112,13 +113,10 @@ def _created(services: Services, call: Call, result: pb.CatalogResult, name: str
     services.copy.watch(serves, respond, deadline_s)
 
 
-def _refusal(outcome: pb.CatalogOutcome, name: str, tables_max: int) -> DynamoError:
-    if outcome == pb.CATALOG_TABLE_EXISTS:
-        return _exists(name)
-    if outcome == pb.CATALOG_LIMIT_EXCEEDED:
+def _refusal(result: pb.CatalogResult, name: str, tables_max: int) -> DynamoError:
+    if result.outcome == pb.CATALOG_TABLE_EXISTS:
+        is_new = result.table.state == CREATING and not result.table.load_job_json
+        return resource_in_use(f"{IN_USE}Table is being created: {name}" if is_new else f"Table already exists: {name}")
+    if result.outcome == pb.CATALOG_LIMIT_EXCEEDED:
         return limit_exceeded(f"Subscriber limit exceeded: There is a limit of {tables_max} tables per subscriber")
     return internal_server_error()
-
-
-def _exists(name: str) -> DynamoError:
-    return resource_in_use(f"Table already exists: {name}")

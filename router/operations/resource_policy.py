@@ -34,7 +34,7 @@ def put_resource_policy(services: Services, call: Call, request: dict[str, Any])
 
     def plan(resource: Resource) -> TableChange | None:
         current = resource.setting(SETTING)
-        check_expected_revision(current, expected, arn, resource.table.name)
+        check_expected_revision(current, expected, resource.table.name)
         return resource.change(services, SETTING, new_policy(text, current, services.clock.wall_ms()))
 
     def render(_before: Resource, after: Resource) -> bytes:
@@ -59,7 +59,7 @@ def delete_resource_policy(services: Services, call: Call, request: dict[str, An
 
     def plan(resource: Resource) -> TableChange | None:
         current = resource.setting(SETTING)
-        check_expected_revision(current, expected, arn, resource.table.name)
+        check_expected_revision(current, expected, resource.table.name)
         return resource.change(services, SETTING, None)
 
     def render(before: Resource, _after: Resource) -> bytes:

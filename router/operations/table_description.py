@@ -25,6 +25,7 @@ _UNCOUNTED: Final[Counts] = {}
 # Internal keys of a table's settings, holding the times of changes in milliseconds since the epoch.
 LAST_ON_DEMAND_MS = "LastUpdateToPayPerRequestMs"
 LAST_TABLE_CLASS_MS = "LastTableClassUpdateMs"
+PREVIOUS_TABLE_CLASS_MS = "PreviousTableClassUpdateMs"
 
 _OMITTED_WHEN_DELETED = frozenset(
     {

@@ -7,11 +7,12 @@ change.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any, Final
 
 import orjson
 
-from dynamo.errors import DynamoError, invalid_parameter, resource_in_use
+from dynamo.errors import DynamoError, invalid_parameter, limit_exceeded, resource_in_use
 from dynamo.indexes import IndexState
 from dynamo.requests import throughput
 from dynamo.requests.update_table import SETTINGS_REPLICATION, check_update_table, online_actions
@@ -24,6 +25,7 @@ from router.operations.stream_specification import plan_stream
 from router.operations.table_description import (
     LAST_ON_DEMAND_MS,
     LAST_TABLE_CLASS_MS,
+    PREVIOUS_TABLE_CLASS_MS,
     billing_mode,
     describe,
     index_settings,
@@ -33,10 +35,11 @@ from router.operations.tables import require_level
 from router.operations.tasks import run_as_task
 from router.operations.throughput_changes import PROVISIONED_SINCE_MS, with_other_mode, with_throughput, with_warm
 from topology.catalog.tables import TableInfo
-from wire.levels import REGIONS_LEVEL, VECTORS_LEVEL
+from wire.levels import CLASS_CHANGES_LEVEL, REGIONS_LEVEL, VECTORS_LEVEL
 
 # The task that handles SSESpecification. The task "UpdateTable" handles ReplicaUpdates.
 UPDATE_ENCRYPTION: Final = "UpdateTable.SSESpecification"
+_CLASS_PERIOD_MS: Final = 30 * 24 * 3600 * 1000
 # Parameters that take effect immediately in DynamoDB too. The response shows ACTIVE unless an index is changing.
 _IMMEDIATE: Final = frozenset(
     {"TableName", "AttributeDefinitions", "OnDemandThroughput", "WarmThroughput", "GlobalSecondaryIndexUpdates"}
@@ -62,6 +65,8 @@ def update_table(services: Services, call: Call, request: dict[str, Any]) -> Non
         change = plan_update(table, request, clock.wall_ms())
         if "StreamSpecification" in request:
             plan_stream(services, call, table, request["StreamSpecification"], change)
+        if "TableClass" in request and change.settings is not None and services.copy.level >= CLASS_CHANGES_LEVEL:
+            _count_class_change(table.settings, change.settings)
         return change
 
     change_table(
@@ -83,7 +88,7 @@ def plan_update(table: TableInfo, request: dict[str, Any], now_ms: int) -> Table
     change = TableChange()
     if "BillingMode" in request or "ProvisionedThroughput" in request:
         if table.vector_indexes and mode != throughput.PAY_PER_REQUEST:
-            raise invalid_parameter("Tables with vector indexes must be in PAY_PER_REQUEST mode")
+            raise invalid_parameter("Vector indexes are only supported for PAY_PER_REQUEST tables")
         _check_settled(table)
         settings = _with_billing(settings, request, was_on_demand, now_ms)
     if request.get("OnDemandThroughput"):
@@ -96,6 +101,15 @@ def plan_update(table: TableInfo, request: dict[str, Any], now_ms: int) -> Table
     _switch_indexes(table, change, was_on_demand, mode)
     change.settings = _with_plain_members(table, settings, request, now_ms)
     return change
+
+
+def _count_class_change(before: Mapping[str, Any], after: dict[str, Any]) -> None:
+    """Record a change of the table's class in `after`, or raise LimitExceededException if it is one too many."""
+    previous_ms = before.get(PREVIOUS_TABLE_CLASS_MS)
+    if previous_ms is not None and after[LAST_TABLE_CLASS_MS] - previous_ms < _CLASS_PERIOD_MS:
+        raise limit_exceeded("Subscriber limit exceeded: Updates to TableClass are limited to 2 times in 30 day(s).")
+    if LAST_TABLE_CLASS_MS in before:
+        after[PREVIOUS_TABLE_CLASS_MS] = before[LAST_TABLE_CLASS_MS]
 
 
 def _check_settled(table: TableInfo) -> None:

@@ -4,15 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from dynamo.arns import own_account
+from dynamo.arns import own_account, scaling_role_arn
 from runtime.json_type import Json
 from services.auto_scaling.targets import CONFIGURATION, NAMESPACE, Activity, Target
 
 POLICY_TYPE: Final = "TargetTrackingScaling"
-_SERVICE_ROLE: Final = (
-    "role/aws-service-role/dynamodb.application-autoscaling.amazonaws.com/"
-    "AWSServiceRoleForApplicationAutoScaling_DynamoDBTable"
-)
 _SUSPENSIONS: Final = ("DynamicScalingInSuspended", "DynamicScalingOutSuspended", "ScheduledScalingSuspended")
 
 
@@ -25,7 +21,7 @@ def describe_target(target: Target) -> Json:
     return _identity(target) | {
         "MinCapacity": target.stored["MinimumUnits"],
         "MaxCapacity": target.stored["MaximumUnits"],
-        "RoleARN": target.stored.get("AutoScalingRoleArn", f"arn:aws:iam::{own_account()}:{_SERVICE_ROLE}"),
+        "RoleARN": target.stored.get("AutoScalingRoleArn", scaling_role_arn()),
         "CreationTime": target.created_ms / 1000,
         "SuspendedState": dict.fromkeys(_SUSPENSIONS, False) | target.stored.get("SuspendedState", {}),
         "ScalableTargetARN": target.arn,

@@ -99,15 +99,17 @@ def _is_awaited_by_archival(cluster: Cluster, backup_id: str) -> bool:
     return any(one.backup_id == backup_id and one.archival == catalog_pb2.ARCHIVAL_BACKING_UP for one in problems)
 
 
-async def delete_backup(cluster: Cluster, _call: Call, request: Json) -> Json:
+async def delete_backup(cluster: Cluster, call: Call, request: Json) -> Json:
     """Mark a backup as deleted. The upkeep job deletes its objects later."""
     backup = await find_available(cluster, request["BackupArn"])
     job = backup.job
     if await readers_of(cluster, job.id):
-        raise DynamoError("BackupInUseException", f"Backup is being used to restore a table: {backup.manifest.arn}")
+        raise DynamoError("BackupInUseException", f"Backup is being used to restore table: {backup.manifest.arn}")
     if _is_awaited_by_archival(cluster, job.id):
         raise DynamoError("BackupInUseException", f"Backup is being used to archive a table: {backup.manifest.arn}")
-    await cluster.jobs.update(job, {"spec": job.spec | {"is_deleted": True}}, same=("id",))
+    if await cluster.jobs.update(job, {"spec": job.spec | {"is_deleted": True}}, same=("spec",)) is None:
+        # Another request has changed the backup, usually by deleting it.
+        return await delete_backup(cluster, call, request)
     await wake_upkeep(cluster)
     return {"BackupDescription": backup_description(backup.manifest, "DELETED")}
 

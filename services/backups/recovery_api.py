@@ -67,11 +67,20 @@ class RecoveryWindow:
         spans = [(max(first, self.earliest_ms), min(last, self.latest_ms)) for first, last in spans]
         return [(first, last) for first, last in spans if first <= last]
 
+    def contains(self, time_ms: int) -> bool:
+        return self.earliest_ms <= time_ms <= max(self.latest_ms, self.earliest_second_ms)
+
+    def outside_message(self, time_ms: int, table_name: str) -> str:
+        """Return DynamoDB's message for a restore to a time that the window does not contain."""
+        asked, earliest, latest = map(_format_time, (time_ms, self.earliest_second_ms, self.latest_ms))
+        return (
+            f"RestoreDateTime '{asked}' must be within EarliestRestorableDateTime '{earliest}' and "
+            f"LatestRestorableDateTime '{latest}' for table '{table_name}'"
+        )
+
     def refusal(self, time_ms: int, since_ms: int | None = None) -> str:
-        """Return why `time_ms`, or the changes from `since_ms` to it, cannot be restored, or "" if they can."""
+        """Return why a time in the window, or the changes from `since_ms` to it, cannot be read, or "" if they can."""
         first_ms = time_ms if since_ms is None else since_ms
-        if first_ms < self.earliest_ms or time_ms > max(self.latest_ms, self.earliest_second_ms):
-            return f"the time must be between {_format_time(self.earliest_ms)} and {_format_time(self.latest_ms)}"
         if self.chain.bases and self.chain.covering(end_of_ms(first_ms), end_of_ms(time_ms)) is None:
             spans = ", ".join(f"from {_format_time(first)} to {_format_time(last)}" for first, last in self.missing)
             return f"archive objects are lost or damaged, so changes are missing {spans}".rstrip()

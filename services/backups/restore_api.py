@@ -120,6 +120,8 @@ async def restore_to_point_in_time(cluster: Cluster, call: Call, request: Json) 
     check_key(table)
     window = await window_of(cluster, table)
     time_ms = to_ms(request["RestoreDateTime"]) if "RestoreDateTime" in request else window.latest_ms
+    if not window.contains(time_ms):
+        raise DynamoError("InvalidRestoreTimeException", window.outside_message(time_ms, table.name))
     if refusal := window.refusal(time_ms):
         raise DynamoError("InvalidRestoreTimeException", f"Invalid RestoreDateTime: {refusal}")
     described, is_encrypted = source_table(table, cluster.clock.wall_ms()), table.encryption != NOT_ENCRYPTED

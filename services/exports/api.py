@@ -129,6 +129,8 @@ def _time_ms(given: Json, name: str, default_ms: int) -> int:
 
 
 def _source(window: RecoveryWindow, time_ms: int, since_ms: int | None = None) -> Json:
+    if not window.contains(time_ms) or (since_ms is not None and not window.contains(since_ms)):
+        raise DynamoError("InvalidExportTimeException", "Export Time is invalid")
     if refusal := window.refusal(time_ms, since_ms):
         raise DynamoError("InvalidExportTimeException", f"Invalid export time: {refusal}")
     return window.source(time_ms, since_ms)

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
+from dynamo.arns import own_account, scaling_role_arn
 from dynamo.errors import DynamoError, invalid_parameter, validation
 from dynamo.requests import throughput
 from router.operations.replicas.descriptions import member_status
@@ -71,7 +72,7 @@ def set_capacity(group: pb.GlobalTable, name: str, request: Json, now_ms: int) -
     mode_before = billing_mode(shared[""])
     mode = request.get("GlobalTableBillingMode", mode_before)
     if mode != throughput.PAY_PER_REQUEST and vector_definitions(group):
-        raise invalid_parameter("Tables with vector indexes must be in PAY_PER_REQUEST mode")
+        raise invalid_parameter("Vector indexes are only supported for PAY_PER_REQUEST tables")
     values: dict[Key, Any] = {}
     for one in _setting_updates(request, failed):
         if one.region is not None and one.region not in replicas:
@@ -80,6 +81,8 @@ def set_capacity(group: pb.GlobalTable, name: str, request: Json, now_ms: int) -
             raise _not_found(group, "Index", f"{failed} because it has no global secondary index {one.index_name}.")
         key = Key(one.index_name, one.name, 0 if one.region is None else replicas[one.region].id)
         values[key] = _validated_value(one, mode, name, failed)
+        if one.name in SCALING.values() and not group.is_legacy:
+            _check_role(one.value.get("AutoScalingRoleArn", scaling_role_arn()))
     if not values:
         raise validation(f"{failed} because at least one update parameter must be specified.")
     if mode != mode_before and mode == throughput.PAY_PER_REQUEST:
@@ -110,6 +113,17 @@ def _target_settings(key: Key, target: Json, before: Json, values: dict[Key, Any
 
 def _not_found(group: pb.GlobalTable, what: str, message: str) -> DynamoError:
     return DynamoError(f"{what if group.is_legacy else 'Resource'}NotFoundException", message)
+
+
+def _check_role(arn: str) -> None:
+    """Refuse any role but the service-linked one, which is the only role that DynamoDB may pass to auto scaling."""
+    if arn.partition(":role/")[2] != scaling_role_arn().partition(":role/")[2]:
+        raise validation(
+            f"User: arn:aws:sts::{own_account()}:assumed-role/AWSServiceRoleForDynamoDBReplication/DynamoDB is not "
+            f"authorized to perform: iam:PassRole on resource: {arn} because no identity-based policy allows the "
+            "iam:PassRole action (Service: AWSApplicationAutoScaling; Status Code: 400; "
+            "Error Code: AccessDeniedException; Request ID: null; Proxy: null)"
+        )
 
 
 def _validated_value(setting: _SettingUpdate, mode: str, table_name: str, failed: str) -> Any:
@@ -166,7 +180,8 @@ def _replica(group: pb.GlobalTable, member: pb.Member, statuses: dict[str, str])
         for kind, name in SCALING.items():
             scaling = shared[index_name].get(name, {"AutoScalingDisabled": True, "ScalingPolicies": []})
             policies = {"ScalingPolicies": [_visible_fields(policy) for policy in scaling["ScalingPolicies"]]}
-            shown[f"Provisioned{kind}CapacityAutoScalingSettings"] = _visible_fields(scaling) | policies
+            role = {"AutoScalingRoleArn": scaling_role_arn()} if name in shared[index_name] else {}
+            shown[f"Provisioned{kind}CapacityAutoScalingSettings"] = role | _visible_fields(scaling) | policies
             if group.is_legacy:
                 shown[f"Provisioned{kind}CapacityUnits"] = units.get(f"{kind}CapacityUnits", 0)
         return shown

@@ -69,7 +69,7 @@ async def update_global_table(cluster: Cluster, call: Call, request: Json) -> Js
     actions = [(action, fields["RegionName"]) for action, fields in actions_of(request["ReplicaUpdates"])]
     _check_regions([region for _, region in actions])
     added, removed = ([region for action, region in actions if action == kind] for kind in ("Create", "Delete"))
-    table = _find(cluster, call, request)
+    table = _find(cluster, call, request, "Global table not found: ")
 
     def check(group: pb.GlobalTable) -> None:
         replicas = replicas_of(group)

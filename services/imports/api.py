@@ -54,7 +54,7 @@ async def describe_import(cluster: Cluster, _call: Call, request: Json) -> Json:
     job = begun_jobs(cluster.copy, IMPORT).get(import_id)
     job = await cluster.jobs.get(IMPORT, import_id) or job
     if job is None or job.spec["asked"]["ImportArn"] != arn:
-        raise DynamoError("ImportNotFoundException", f"Import not found: {arn}")
+        raise DynamoError("ImportNotFoundException", f"Import not found: Import with arn: {arn} doesn't exist")
     return {"ImportTableDescription": _description(job)}
 
 

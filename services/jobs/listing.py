@@ -34,6 +34,16 @@ def _digest(value: object) -> str:
     return sha256(orjson.dumps(value, option=orjson.OPT_SORT_KEYS)).hexdigest()[:32]
 
 
+_DUPLICATE: Final = "Duplicate request detected with conflicting parameters"
+_CONFLICTS: Final = {
+    "ExportConflictException": f"Export conflict: {_DUPLICATE}",
+    "ImportConflictException": f"{_DUPLICATE}: the ClientToken is in use",
+    "IdempotentParameterMismatchException": (
+        "Specified idempotent token was already used with different request parameters within the idempotency window"
+    ),
+}
+
+
 @dataclass(frozen=True, slots=True)
 class TokenClaim:
     """A request's claim on its ClientToken. To record the claim, the caller adds `spec_members` to the new job's
@@ -62,8 +72,7 @@ class TokenClaim:
             token, parameters, since_ms = job.spec.get("claim", (None, "", 0))
             if token == self.token and self.now_ms - since_ms < TOKEN_MS:
                 if parameters != self.parameters:
-                    text = "Duplicate request detected with conflicting parameters: the ClientToken is in use"
-                    raise DynamoError(self.conflict_code, text)
+                    raise DynamoError(self.conflict_code, _CONFLICTS[self.conflict_code])
                 return job
         return None
 

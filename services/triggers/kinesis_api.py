@@ -110,8 +110,10 @@ def _newest_stream(services: Services, table: TableInfo, arn: str) -> StreamInfo
 def _active(table: TableInfo, arn: str, action: str) -> dict[str, str]:
     entry = destinations_of(table).get(arn)
     if entry is None or entry[_STATUS] != "ACTIVE":
+        # DynamoDB says "enable" when it refuses to disable.
+        verb = "update" if action == "UPDATE" else "enable"
         raise validation(
-            f"Table is not in a valid state to {action.lower()} Kinesis Streaming Destination: "
+            f"Table is not in a valid state to {verb} Kinesis Streaming Destination: "
             f"KinesisStreamingDestination must be ACTIVE to perform {action} operation."
         )
     return entry

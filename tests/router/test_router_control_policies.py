@@ -25,9 +25,13 @@ POLICY_REVISION = "Resource-based policy not found for the provided ResourceArn:
 def test_policy_put_and_delete_check_the_expected_revision(bench: Bench) -> None:
     bench.create_table()
     assert refusal(bench.call, "GetResourcePolicy", ResourceArn=ARN) == NO_POLICY_FOUND
+    assert refusal(bench.call, "DeleteResourcePolicy", ResourceArn=ARN, ExpectedRevisionId="7") == (
+        "PolicyNotFoundException",
+        f"{POLICY_REVISION}update for policy with revision id 7, but table music has no associated policy.",
+    )
     assert (
-        refusal(bench.call, "PutResourcePolicy", ResourceArn=ARN, Policy=POLICY, ExpectedRevisionId="7")
-        == NO_POLICY_FOUND
+        refusal(bench.call, "PutResourcePolicy", ResourceArn=ARN, Policy=POLICY, ExpectedRevisionId="7").code
+        == "PolicyNotFoundException"
     )
     first = bench.call("PutResourcePolicy", ResourceArn=ARN, Policy=POLICY, ExpectedRevisionId="NO_POLICY")[
         "RevisionId"

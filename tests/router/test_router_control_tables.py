@@ -13,7 +13,7 @@ from table_builder import GlobalIndex, LocalIndex, attribute_definitions, key_sc
 from router.limits import TABLE_CHANGE_ATTEMPTS_MAX
 from topology.catalog.table_changes import CHANGE_IDS_MAX
 from wire import catalog_pb2 as pb
-from wire.levels import CHANGE_IDS_LEVEL
+from wire.levels import CHANGE_IDS_LEVEL, CLASS_CHANGES_LEVEL
 
 pytestmark = pytest.mark.unit
 
@@ -151,6 +151,29 @@ def test_table_class_change_is_described_with_its_time(bench: Bench) -> None:
         "TableClass": "STANDARD_INFREQUENT_ACCESS",
         "LastUpdateDateTime": bench.clock.wall_ms() / 1000,
     }
+
+
+def test_table_class_can_be_changed_twice_in_30_days(bench: Bench) -> None:
+    bench.create_table()
+    bench.update(TableClass="STANDARD_INFREQUENT_ACCESS")
+    bench.clock.advance(29 * 86400)
+    bench.update(TableClass="STANDARD")
+    bench.update(TableClass="STANDARD")
+    assert refusal(bench.update, TableClass="STANDARD_INFREQUENT_ACCESS") == (
+        "LimitExceededException",
+        "Subscriber limit exceeded: Updates to TableClass are limited to 2 times in 30 day(s).",
+    )
+    bench.clock.advance(86400)
+    bench.update(TableClass="STANDARD_INFREQUENT_ACCESS")
+    assert refusal(bench.update, TableClass="STANDARD").code == "LimitExceededException"
+
+
+def test_table_class_changes_are_not_counted_before_the_upgrade_is_finished() -> None:
+    bench = Bench(level=CLASS_CHANGES_LEVEL - 1)
+    bench.create_table()
+    for table_class in ("STANDARD_INFREQUENT_ACCESS", "STANDARD") * 2:
+        bench.update(TableClass=table_class)
+    assert bench.describe()["TableClassSummary"]["TableClass"] == "STANDARD"
 
 
 PROTECTED = (

@@ -104,7 +104,7 @@ def test_table_with_an_invalid_vector_index_is_refused(
 @pytest.mark.parametrize(
     ("members", "code", "text"),
     [
-        (PROVISIONED, VALIDATION, "must be in PAY_PER_REQUEST mode"),
+        (PROVISIONED, VALIDATION, "only supported for PAY_PER_REQUEST tables"),
         (updates({}), VALIDATION, "must not be null"),
         (updates({"Create": NEAR} | DELETION), VALIDATION, "Only one vector index action"),
         (updates(DELETION) | GlobalIndex("new", "g").creation(), LIMIT, ONE_INDEX_AT_A_TIME),

@@ -399,6 +399,8 @@ def test_invalid_replica_updates_are_refused(replicas: list[Json], more: Json, t
 
 WRITE_SCALING = "ProvisionedWriteCapacityAutoScalingUpdate"
 OFF = {"AutoScalingDisabled": True}
+POLICY = {"TargetTrackingScalingPolicyConfiguration": {"TargetValue": 50}}
+SCALED = {"MinimumUnits": 1, "MaximumUnits": 2, "ScalingPolicyUpdate": POLICY}
 
 
 @pytest.mark.parametrize(
@@ -408,6 +410,7 @@ OFF = {"AutoScalingDisabled": True}
         ({WRITE_SCALING: {"MinimumUnits": 1}}, "are required unless"),
         ({WRITE_SCALING: {"MinimumUnits": 1, **OFF}}, "must be left blank"),
         ({WRITE_SCALING: {"MinimumUnits": 2, "MaximumUnits": 1, "ScalingPolicyUpdate": {}}}, "less than minimum"),
+        ({WRITE_SCALING: SCALED | {"AutoScalingRoleArn": "arn:aws:iam::000000000000:role/own"}}, "iam:PassRole"),
         ({"GlobalSecondaryIndexUpdates": [{WRITE_SCALING: OFF}]}, "a unique name"),
         ({"GlobalSecondaryIndexUpdates": [{"IndexName": "ghost", WRITE_SCALING: OFF}]}, "no global secondary index"),
         ({"ReplicaSettingsUpdate": [{"RegionName": "r9", "ReplicaTableClass": "STANDARD"}]}, "does not exist in"),

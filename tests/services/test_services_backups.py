@@ -6,6 +6,7 @@ import os
 import random
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
@@ -216,7 +217,8 @@ def test_point_in_time_recovery_restores_a_table_to_any_second(user: User) -> No
         user.db.delete_item(TableName="orders", Key={"pk": {"S": f"k{number - 2}"}})
         states[next_second()] = user.values("orders")
     for outside in (earliest - 2, earliest + 3600, 0):
-        assert refusal(user.restore, "orders", "none", outside).code == "InvalidRestoreTimeException"
+        with refused("InvalidRestoreTimeException", "must be within EarliestRestorableDateTime '"):
+            user.restore("orders", "none", outside)
     user.put("orders", last="x")
     expected = {user.restore("orders", f"at{second}", second): state for second, state in states.items()}
     expected[user.restore("orders", "latest")] = user.values("orders")
@@ -323,3 +325,12 @@ def test_new_cluster_restores_backups_from_the_archive_of_another_cluster(user: 
             return ""
 
         assert new.values(until(try_restore, what="the latest time is restorable again")) == {"a": "2"}
+
+
+def test_only_one_of_several_concurrent_deletes_of_a_backup_succeeds(user):
+    create_table(user.db, "contested", "pk")
+    arn = user.wait_available(user.backup("contested"))
+    with ThreadPoolExecutor(6) as pool:
+        deletes = [pool.submit(user.db.delete_backup, BackupArn=arn) for _ in range(6)]
+    errors = [error.response["Error"]["Code"] for one in deletes if (error := one.exception())]
+    assert errors == ["BackupNotFoundException"] * 5

@@ -135,7 +135,7 @@ def test_update_table_enables_and_changes_the_kms_key_of_an_existing_table(clust
     with refused(INVALID, "Table is already encrypted by default"):
         table.update_table(SSESpecification={"Enabled": False})
     message = refusal(table.update_table, SSESpecification=sse("alias/absent")).validation_message
-    assert re.search("KMS validation error: .*NotFoundException: Alias .* is not found", message)
+    assert re.search("KMS validation error: .*NotFoundException: Alias .* is not found.*; Request ID: ", message)
     assert not table.is_encrypted()
 
     description = table.update_table(SSESpecification={"Enabled": True})["TableDescription"]

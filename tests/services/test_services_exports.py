@@ -183,7 +183,7 @@ def test_client_token_deduplicates_exports_and_list_exports_paginates(cluster: L
     ("members", "pattern"),
     [
         ({"TableArn": "arn:aws:dynamodb:us-east-1:000000000000:table/none"}, "Table not found: arn:.*table/none"),
-        ({"ExportTime": 1}, "InvalidExportTimeException"),
+        ({"ExportTime": 1}, "InvalidExportTimeException.*Export Time is invalid"),
         ({"ExportTime": 2**33}, "InvalidExportTimeException"),
         (period(ExportFromTime=1, ExportToTime=1000), "InvalidExportTimeException"),
         (period(ExportFromTime=1, ExportToTime=1), "between 1 seconds and 24 hours"),

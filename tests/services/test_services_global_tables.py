@@ -187,6 +187,7 @@ def test_replicas_share_indexes_and_capacity_but_not_tags_or_deletion_protection
     a.put("item")
     a.update_replica("Create", b, ProvisionedThroughputOverride={"ReadCapacityUnits": 9})
     wait_settled(a, b)
+    assert a.describe()["Replicas"][0]["WarmThroughput"]["ReadUnitsPerSecond"] == 9
     for name in ("local", "old"):
         b.wait_for_keys("item", IndexName=name)
     description = b.describe()
@@ -202,6 +203,7 @@ def test_replicas_share_indexes_and_capacity_but_not_tags_or_deletion_protection
     scaled = b.describe_table_replica_auto_scaling()["TableAutoScalingDescription"]["Replicas"]
     writes = [replica["ReplicaProvisionedWriteCapacityAutoScalingSettings"] for replica in scaled]
     assert [scaling["MaximumUnits"] for scaling in writes] == [90, 90]
+    assert "/AWSServiceRoleForApplicationAutoScaling" in writes[0]["AutoScalingRoleArn"]
 
     b.update_time_to_live(TimeToLiveSpecification=TTL)
     b.update_table(BillingMode="PAY_PER_REQUEST")
@@ -248,7 +250,7 @@ def test_legacy_create_global_table_refuses_mismatched_vector_indexes(regions: R
     a.put_item(Item=vector_item("item", 1, 0))
     wait_nearest(b.db, b.name, "item")
     billing = {"GlobalTableBillingMode": "PROVISIONED", "GlobalTableProvisionedWriteCapacityUnits": 1}
-    assert "must be in PAY_PER_REQUEST" in refusal(a.db.update_global_table_settings, **billing, **named).message
+    assert "only supported for" in refusal(a.db.update_global_table_settings, **billing, **named).message
     a.db.update_global_table(ReplicaUpdates=[{"Delete": replica} for replica in equal], **named)
     until(lambda: not a.db.list_global_tables()["GlobalTables"], what="no global table")
 
@@ -293,6 +295,7 @@ def test_replica_creation_fails_if_a_table_of_the_same_name_is_created_concurren
     a.create("item")
     with replication_paused(cluster):
         a.update_replica("Create", b)
+        assert refusal(a.update_replica, "Create", b).code == "ResourceInUseException"
         b.create("other")
         a.update_replica("Create", c)
         a.update_replica("Delete", c)
@@ -419,6 +422,7 @@ def test_legacy_api_creates_and_dissolves_a_global_table_from_existing_tables(re
     update("Delete", *regions)
     until(lambda: not db.list_global_tables()["GlobalTables"], what="no global table")
     assert refusal(db.describe_global_table, **named).code == "GlobalTableNotFoundException"
+    assert refusal(update, "Delete", regions[0]).message.startswith("Global table not found: ")
     assert [replica.stored_keys() for replica in regions] == [{"item"}] * 3
 
 

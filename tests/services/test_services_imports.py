@@ -128,7 +128,9 @@ def test_csv_import_skips_and_reports_an_invalid_row(user: User) -> None:
     assert [row["ImportArn"] for row in user.db.list_imports(TableArn=job["TableArn"])["ImportSummaryList"]] == [arn]
     assert refusal(user.start_import, "sheet", ClientToken="t").code == "ImportConflictException"
     assert refusal(user.start_import, "sheet").code == "ResourceInUseException"
-    assert refusal(user.wait, arn.replace("sheet", "other")).code == "ImportNotFoundException"
+    other = arn.replace("sheet", "other")
+    missing = f"Import not found: Import with arn: {other} doesn't exist"
+    assert refusal(user.wait, other) == ("ImportNotFoundException", missing)
 
     user.files.delete("sheet/1.csv")
     user.files.put("sheet/2.ion", b'{Item:{pk:"c",n:3}} {Item:{pk:"d",n:"text"}}')
@@ -231,7 +233,7 @@ def test_bulk_put_checks_condition_expressions_and_writes_stream_records(user: U
     assert [file["processedRanges"] for file in user.report(arn, "manifest-files")] == [[[0, 3]]] + [[]] * 52
     assert user.start_bulk_put("guarded", ClientToken="t") == arn
     assert user.db.list_bulk_operations(MaxResults=1)["BulkOperationsSummaryList"][0]["BulkOperationArn"] == arn
-    with refused("IdempotentParameterMismatchException"):
+    with refused("IdempotentParameterMismatchException", "token was already used"):
         user.start_bulk_put("guarded", "ION", ClientToken="t")
     assert "cannot be cancelled" in refusal(user.db.cancel_bulk_operation, BulkOperationArn=arn).message
 
@@ -318,6 +320,7 @@ def test_running_import_and_bulk_put_can_be_cancelled(user: User) -> None:
     user.files.put("long/2", b"")
     arn = user.start_import("long", JSON)
     assert user.db.describe_table(TableName="long")["Table"]["TableStatus"] == "CREATING"
+    assert refusal(user.start_import, "long", JSON) == ("ResourceInUseException", "Table already exists: long")
     user.db.delete_table(TableName="long")
     assert user.wait(arn)["ImportStatus"] == "CANCELLED"
 

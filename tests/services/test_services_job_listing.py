@@ -14,13 +14,16 @@ pytestmark = pytest.mark.unit
 
 
 def claim(now_ms: int = 0, region: str = "here", **request: str) -> TokenClaim:
-    return TokenClaim.of(request, region, now_ms, "Conflict")
+    return TokenClaim.of(request, region, now_ms, "ExportConflictException")
 
 
 def test_client_token_deduplicates_requests_within_a_region_for_eight_hours() -> None:
     jobs = [Job("", "1", claim(a="1").spec_members), Job("", "2", claim(ClientToken="t", a="1").spec_members)]
     assert claim(TOKEN_MS - 1, a="1", ClientToken="t").existing_job(jobs) is jobs[1]
-    assert refusal(claim(ClientToken="t", a="2").existing_job, jobs).code == "Conflict"
+    assert refusal(claim(ClientToken="t", a="2").existing_job, jobs) == (
+        "ExportConflictException",
+        "Export conflict: Duplicate request detected with conflicting parameters",
+    )
     for other in (
         claim(a="1"),
         claim(ClientToken="u"),

@@ -462,7 +462,7 @@ def test_kinesis_destination_receives_changes_only_while_it_is_enabled(user: Use
 
     mock.respond = lambda _body: {"Records": [{"ErrorCode": "InternalFailure"} if len(mock.calls) == 1 else {}]}
     user.put(0)
-    assert refusal(db.disable_kinesis_streaming_destination, **named).code == "ValidationException"
+    assert "state to enable" in refusal(db.disable_kinesis_streaming_destination, **named).validation_message
     db.enable_kinesis_streaming_destination(**named)
     assert refusal(db.enable_kinesis_streaming_destination, **named).code == "ValidationException"
     until(lambda: has_status("ACTIVE"), "the destination is active")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from dynamo.arns import table_arn
+from dynamo.requests.throughput import PAY_PER_REQUEST, UNITS, initial_warm
 from router.operations.replicas.encryption import INACCESSIBLE_SINCE_MS, KEY_ARN
 from router.operations.replicas.shared_settings import settings_for
 from topology.catalog.global_tables import others_of, replicas_of
@@ -66,6 +67,7 @@ def _replica(table_name: str, group: pb.GlobalTable, member: pb.Member) -> dict[
         **_MODE,
         **_overrides(own),
     }
+    shown["WarmThroughput"] = {**_warm_throughput(settings_for(group, member.id)[""]), "Status": "ACTIVE"}
     if own.get(KEY_ARN):
         shown["KMSMasterKeyId"] = own[KEY_ARN]
     if INACCESSIBLE_SINCE_MS in own and member.state == pb.MEMBER_ACTIVE:
@@ -75,6 +77,12 @@ def _replica(table_name: str, group: pb.GlobalTable, member: pb.Member) -> dict[
     if by_index:
         shown["GlobalSecondaryIndexes"] = [{"IndexName": name, **_overrides(one)} for name, one in by_index.items()]
     return shown
+
+
+def _warm_throughput(values: dict[str, Any]) -> dict[str, int]:
+    is_provisioned = values.get("BillingMode") != PAY_PER_REQUEST and all(name in values for name in UNITS)
+    baseline = initial_warm(values if is_provisioned else None)
+    return {name: max(units, values.get(name, 0)) for name, units in baseline.items()}
 
 
 def _overrides(values: dict[str, Any]) -> dict[str, Any]:

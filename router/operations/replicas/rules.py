@@ -74,6 +74,8 @@ def check_addition(table: TableInfo, wanted: ReplicaUpdates, partitions: int) ->
     for region, member in replicas_of(group).items():
         if region in wanted.replicas:
             check_not_leaving(table, member)
+            if member.state < pb.MEMBER_ACTIVE:
+                raise resource_in_use("The resource which you are attempting to change is in use.")
             raise name_taken(table.name)
     check_replica_limits(group, len(wanted.replicas), partitions)
 

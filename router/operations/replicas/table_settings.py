@@ -15,13 +15,26 @@ from dynamo.requests.throughput import PAY_PER_REQUEST, UNITS
 from dynamo.vectors import VectorDefinition
 from router.operations.index_messages import index_message
 from router.operations.replicas.shared_settings import DEFINITION, VECTOR_DEFINITION, Key, share
-from router.operations.table_description import LAST_ON_DEMAND_MS, LAST_TABLE_CLASS_MS, billing_mode, index_settings
+from router.operations.table_description import (
+    LAST_ON_DEMAND_MS,
+    LAST_TABLE_CLASS_MS,
+    PREVIOUS_TABLE_CLASS_MS,
+    billing_mode,
+    index_settings,
+)
 from router.operations.throughput_changes import SCALING, SCALING_ACTIVITIES, Settings, keep_warm_throughput
 from topology.catalog.global_tables import own_member
 from topology.catalog.tables import TableInfo, definition_of
 from wire import catalog_pb2 as pb
 
-_WHOLE: Final = ("BillingMode", LAST_ON_DEMAND_MS, "TableClass", LAST_TABLE_CLASS_MS, "TimeToLive")
+_WHOLE: Final = (
+    "BillingMode",
+    LAST_ON_DEMAND_MS,
+    "TableClass",
+    LAST_TABLE_CLASS_MS,
+    PREVIOUS_TABLE_CLASS_MS,
+    "TimeToLive",
+)
 # These are shared field by field, because a replica can override its read capacity.
 _STRUCTURES: Final = {
     "ProvisionedThroughput": UNITS,
