@@ -47,3 +47,24 @@ def test_features_that_are_merely_off_by_default_are_not_listed_as_unsupported()
     section = DOCUMENT.read_text(encoding="utf-8").partition("\n## Not supported\n")[2].partition("\n## ")[0]
     assert REFERENCE.search(section)
     assert re.findall(r"by_default|secure|turn it on", section) == []
+
+
+def aws_checks() -> list[list[str]]:
+    lines = Path(__file__).with_name("aws_checks.tsv").read_text(encoding="utf-8").splitlines()
+    return [line.split("\t") for line in lines if not line.startswith("#")]
+
+
+def test_comparison_gives_the_counts_of_the_aws_checks() -> None:
+    results = [result for _, result, *_ in aws_checks()]
+    agreeing, runnable = results.count("agrees"), len(results) - results.count("needs another service")
+    text = " ".join((DOCUMENT.parents[1] / "comparison.md").read_text(encoding="utf-8").split())
+    assert f"{len(results):,} DynamoDB checks" in text
+    assert f"{agreeing:,} of the other {runnable:,} ({agreeing / runnable:.1%})" in text
+
+
+def test_each_aws_check_that_differs_names_a_documented_difference() -> None:
+    checks = aws_checks()
+    assert len({name for name, *_ in checks}) == len(checks)
+    assert {result for _, result, *_ in checks} == {"agrees", "differs", "needs another service"}
+    documented = {name for _, name in REFERENCE.findall(DOCUMENT.read_text(encoding="utf-8"))}
+    assert {row[2] for row in checks if row[1] == "differs"} <= documented
