@@ -146,10 +146,16 @@ def _rules(description: Json, types: Json) -> ItemRules:
         names = [one["AttributeName"] for one in keyed["KeySchema"] if one["KeyType"] == role]
         return tuple(KeyAttribute(name, types[name]) for name in names)
 
+    def included(index: Json) -> tuple[str, ...] | None:
+        projection = index["Projection"]
+        return None if projection["ProjectionType"] == "ALL" else tuple(projection.get("NonKeyAttributes", ()))
+
     schema = KeySchema(attributes(description, "HASH")[0], next(iter(attributes(description, "RANGE")), None))
     kinds = {"LocalSecondaryIndexes": IndexKind.LOCAL, "GlobalSecondaryIndexes": IndexKind.GLOBAL}
     indexes = [
-        IndexDefinition(0, one["IndexName"], kind, schema, attributes(one, "HASH"), attributes(one, "RANGE"), None)
+        IndexDefinition(
+            0, one["IndexName"], kind, schema, attributes(one, "HASH"), attributes(one, "RANGE"), included(one)
+        )
         for member, kind in kinds.items()
         for one in indexes_of(description, member)
     ]

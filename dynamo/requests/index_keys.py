@@ -33,10 +33,13 @@ def check_index_keys(indexes: Iterable[IndexDefinition], item: Item, size_bytes:
 
 def is_too_large_with_entries(indexes: Iterable[IndexDefinition], item: Item, size_bytes: int) -> bool:
     """Whether an item of this size and its entries in local indexes together exceed the limit on an item."""
-    if size_bytes * (1 + LOCAL_INDEXES_MAX) <= ITEM_BYTES_MAX:
-        return False
+    may_be_large = size_bytes * (1 + LOCAL_INDEXES_MAX) > ITEM_BYTES_MAX
+    return may_be_large and size_with_entries(indexes, item, size_bytes) > ITEM_BYTES_MAX
+
+
+def size_with_entries(indexes: Iterable[IndexDefinition], item: Item, size_bytes: int) -> int:
     entries = [index.projected(item) for index in indexes if index.kind is IndexKind.LOCAL and index.holds(item)]
-    return size_bytes + sum(size_bytes if entry is item else item_size(entry) for entry in entries) > ITEM_BYTES_MAX
+    return size_bytes + sum(size_bytes if entry is item else item_size(entry) for entry in entries)
 
 
 def check_updated_index_keys(

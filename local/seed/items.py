@@ -49,7 +49,16 @@ class TableItems:
         self._budget = budget
         schema = definition.parsed.key_schema
         indexes = [
-            IndexDefinition(0, one.name, one.kind, schema, one.partition, one.sort, None, vector=one.vector)
+            IndexDefinition(
+                0,
+                one.name,
+                one.kind,
+                schema,
+                one.partition,
+                one.sort,
+                None if one.projection == "ALL" else one.included,
+                vector=one.vector,
+            )
             for one in definition.parsed.indexes
         ]
         self.rules = ItemRules(schema, indexes)

@@ -18,7 +18,7 @@ from dynamo.indexes import IndexDefinition
 from dynamo.json_pieces import loads_any_size
 from dynamo.limits import WRITE_UNIT_BYTES
 from dynamo.records import RECORD_HEAD_BYTES, encode_record, record_size
-from dynamo.requests.index_keys import check_updated_index_keys, is_too_large_with_entries
+from dynamo.requests.index_keys import check_updated_index_keys, is_too_large_with_entries, size_with_entries
 from dynamo.values import Item, decode_item, encode_item
 from wire import data_pb2
 from wire.operation_kinds import NEEDS_ITEM
@@ -181,9 +181,11 @@ def _update(
             check_updated_index_keys(indexes, updated.item, old_item, _literal_names(update, bindings))
         new_item, updated_old, updated_new = updated.item, updated.updated_old, updated.updated_new
     new = encode_record(new_item)
-    # An item that an earlier version stored may already be too large. Updates that do not grow it still work.
-    if indexes and _size(new) > _size(old) and is_too_large_with_entries(indexes, new_item, _size(new)):
-        raise validation(ITEM_TOO_LARGE)
+    if indexes and is_too_large_with_entries(indexes, new_item, _size(new)):
+        # An item that an earlier version stored may already be too large. Updates that do not grow it still work.
+        old_bytes = size_with_entries(indexes, old_item or {}, _size(old))
+        if size_with_entries(indexes, new_item, _size(new)) > old_bytes:
+            raise validation(ITEM_TOO_LARGE)
     returned = b""
     if flags & data_pb2.RETURN_ALL_NEW:
         returned = _json(new)

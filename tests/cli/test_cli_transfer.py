@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 from in_process_cli import CommandResult, run_trizone
-from table_builder import create_table
+from table_builder import LocalIndex, create_table
 from vector_table import VECTOR_TABLE, vector_item, wait_nearest
 
 from testbed.harness.cluster import LocalCluster
@@ -76,6 +76,14 @@ def test_export_and_import_preserve_every_item(
     (tmp_path / f"all.{extension}").rename(tmp_path / "without-extension")
     user.run("import", copy, tmp_path)
     assert user.items(copy) == user.items(origin)
+
+
+def test_large_item_is_imported_if_a_local_index_projects_only_its_keys(user: User, tmp_path: Path) -> None:
+    create_table(user.db, "LargeIndexed", "pk, sk", LocalIndex("by_tag", "pk, tag", "KEYS_ONLY"))
+    item = {"pk": {"S": "a"}, "sk": {"S": "b"}, "tag": {"S": "c"}, "text": {"S": "x" * 250_000}}
+    (file := tmp_path / "items.json").write_text(json.dumps([item]))
+    user.run("import", "LargeIndexed", file)
+    assert user.items("LargeIndexed") == [item]
 
 
 def test_csv_export_escapes_spreadsheet_formulas_unless_raw(user: User, new_table: Callable[..., str]) -> None:

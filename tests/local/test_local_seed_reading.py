@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 from refusals import refusal
+from table_builder import LocalIndex, table_definition
 from vector_requests import vector_index
 
 from dynamo.records import record_json
@@ -326,3 +327,14 @@ def test_terraform_file_with_a_wrong_extension_is_refused_rather_than_read_as_it
         "the name of a Terraform file must end in"
         in refusal(tables_of, tmp_path, {"t.json": STOCK, name: ITEM}).usage_message
     )
+
+
+def test_local_index_counts_toward_an_items_size_only_with_what_it_projects(tmp_path: Path) -> None:
+    def seed(projection: str) -> dict[str, SeedTable]:
+        table = table_definition("large", "pk, sk", LocalIndex("by_tag", "pk, tag", projection))
+        item = {"pk": {"S": "a"}, "sk": {"S": "b"}, "tag": {"S": "c"}, "text": {"S": "x" * 250_000}}
+        return tables_of(tmp_path, {"t.json": json.dumps(table), "large.json": json.dumps({"Item": item})})
+
+    assert len(seed("KEYS_ONLY")["large"].records) == 1
+    with pytest.raises(CommandError, match="Item size has exceeded"):
+        seed("ALL")

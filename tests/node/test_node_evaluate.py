@@ -7,6 +7,8 @@ from operator import attrgetter
 import orjson
 import pytest
 
+from dynamo.indexes import IndexDefinition, IndexKind
+from dynamo.keys import KeyAttribute, KeySchema
 from dynamo.records import encode_record
 from dynamo.values import decode_item
 from node.evaluation.writes import Decision, decide_write, depends_on_item
@@ -162,3 +164,20 @@ def test_a_write_reports_the_old_and_new_item_sizes(
 ) -> None:
     decision = decide_write(write, record(old))
     assert (decision.old_size, decision.new_size) == sizes
+
+
+@pytest.mark.parametrize(
+    ("stored", "text", "is_allowed"),
+    [
+        pytest.param("m", "SET l = m REMOVE m", False, id="a new entry of an item that does not grow"),
+        pytest.param("l", "SET n = :one", False, id="growth of an item that is already too large"),
+        pytest.param("l", "REMOVE s", True, id="shrinking of an item that is already too large"),
+    ],
+)
+def test_update_cannot_grow_an_item_and_its_local_entries_past_the_limit(
+    stored: str, text: str, is_allowed: bool
+) -> None:
+    key = KeyAttribute("k", "S")
+    index = IndexDefinition(1, "by_l", IndexKind.LOCAL, KeySchema(key), (key,), (KeyAttribute("l", "S"),), None)
+    old = encode_record(decode_item(KEY) | {stored: {"S": "a"}, "s": {"S": "b"}, "text": {"S": "x" * 300_000}})
+    assert (decide_write(update(text), old, [index]).status == data_pb2.OK) is is_allowed
