@@ -65,6 +65,9 @@ def _cut_off(pieces: Iterable[str], ending: str) -> str:
 
 def _pieces(shape: Shape, value: Any) -> Iterator[str]:
     parts: Iterable[tuple[str, Shape, Any]]
+    if shape is _TEXT and isinstance(value, list | dict):
+        yield "..."  # a member whose type was not checked, and which can be nested to any depth
+        return
     if isinstance(value, list):
         opening, closing = "[", "]"
         parts = (("", shape.element or _TEXT, element) for element in value)

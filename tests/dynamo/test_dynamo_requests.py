@@ -494,3 +494,9 @@ def test_invalid_table_class_and_export_format_get_dynamodbs_messages() -> None:
 def test_undefined_keys_are_listed_in_the_order_of_a_java_set() -> None:
     message = undefined_keys(["pk", "lsi_sk"], ["pk", "sk"]).message
     assert message.endswith("Keys: [lsi_sk, pk], AttributeDefinitions: [sk, pk]")
+
+
+def test_deeply_nested_unknown_member_is_not_quoted() -> None:
+    value = {"INT": orjson.loads("[" * 1000 + "]" * 1000)}
+    request = {"RequestItems": {"a": [{"PutRequest": {"Item": {"v": value}}}]}}
+    assert "iNT=..." in refusal(validate, "BatchWriteItem", request).validation_message
