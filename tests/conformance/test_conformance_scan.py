@@ -281,7 +281,7 @@ REFUSALS = [
     ),
     pytest.param(
         {"ExclusiveStartKey": item(pk=1)},
-        STARTING_KEY,
+        f"{STARTING_KEY}: The provided key element does not match the schema",
         id="start key of the wrong type",
     ),
 ]
