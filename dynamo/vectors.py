@@ -17,9 +17,12 @@ from decimal import Decimal
 from operator import itemgetter
 from typing import Final
 
+import orjson
+
+from dynamo.json_pieces import loads_any_size
 from dynamo.keys import KeyAttribute
 from dynamo.records import RECORD_HEAD_BYTES, encode_record, record_json, record_size
-from dynamo.values import AttributeValue, Item, decode_item, item_size
+from dynamo.values import AttributeValue, Item, item_size
 
 FLOAT_BYTES: Final = 4
 FLOAT_MAX: Final = 3.4028235e38
@@ -89,14 +92,34 @@ def packed_item_size(item: Item, dimensions: Mapping[str, int]) -> int:
     """Return an item's size with four bytes for each element of its vectors. `dimensions` is keyed by attribute."""
     vectors = {name: count for name, count in dimensions.items() if _is_vector(item.get(name, {}), count)}
     others = item_size({name: value for name, value in item.items() if name not in vectors})
-    return others + sum(len(name.encode()) + FLOAT_BYTES * count for name, count in vectors.items())
+    return others + _packed_size(vectors)
 
 
 def billed_size(record: bytes, dimensions: Mapping[str, int]) -> int:
-    """Return the size for which a read of `record` is charged, which is 0 if it is empty."""
+    """Return the size for which a read of `record` is charged, which is 0 if it is empty. Hot path.
+
+    Vectors are replaced by null before the item is decoded, because decoding them would take most of a read's time.
+    """
     if not record:
         return 0
-    return packed_item_size(decode_item(record_json(record)), dimensions) if dimensions else record_size(record)
+    if not dimensions or b':{"L":[{"N":' not in record:
+        return record_size(record)
+    text, replaced = record_json(record), {}
+    for name, count in dimensions.items():
+        label = orjson.dumps(name)
+        before, _, rest = text.partition(label + b':{"L":[')
+        elements, _, after = rest.partition(b"]}")
+        if elements.count(b'{"N":"') == count and elements.count(b'"') == 4 * count:
+            text, replaced[name] = b"%b%b:null%b" % (before, label, after), count
+    others = loads_any_size(text)
+    if any(others.pop(name, "") is not None for name in replaced):
+        # The list was inside a map, and only has the name of the vector.
+        return packed_item_size(loads_any_size(record_json(record)), dimensions)
+    return packed_item_size(others, dimensions) + _packed_size(replaced)
+
+
+def _packed_size(dimensions: Mapping[str, int]) -> int:
+    return sum(len(name.encode()) + FLOAT_BYTES * count for name, count in dimensions.items())
 
 
 def _is_vector(value: AttributeValue, dimensions: int) -> bool:

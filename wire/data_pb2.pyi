@@ -650,7 +650,7 @@ class IndexUnits(_message.Message):
     def __init__(self, index_id: _Optional[int] = ..., units: _Optional[int] = ..., ring_hash: _Optional[bytes] = ..., key_json: _Optional[bytes] = ..., vector_bytes: _Optional[int] = ...) -> None: ...
 
 class Result(_message.Message):
-    __slots__ = ("id", "status", "item", "message", "leader", "old_size", "new_size", "index_units", "collection_bytes", "count", "scanned", "bytes_read", "fetched_units", "last_key")
+    __slots__ = ("id", "status", "item", "message", "leader", "old_size", "new_size", "index_units", "collection_bytes", "count", "scanned", "bytes_read", "fetched_units", "last_key", "packing_bytes")
     ID_FIELD_NUMBER: _ClassVar[int]
     STATUS_FIELD_NUMBER: _ClassVar[int]
     ITEM_FIELD_NUMBER: _ClassVar[int]
@@ -665,6 +665,7 @@ class Result(_message.Message):
     BYTES_READ_FIELD_NUMBER: _ClassVar[int]
     FETCHED_UNITS_FIELD_NUMBER: _ClassVar[int]
     LAST_KEY_FIELD_NUMBER: _ClassVar[int]
+    PACKING_BYTES_FIELD_NUMBER: _ClassVar[int]
     id: int
     status: ResultStatus
     item: bytes
@@ -679,7 +680,8 @@ class Result(_message.Message):
     bytes_read: int
     fetched_units: int
     last_key: bytes
-    def __init__(self, id: _Optional[int] = ..., status: _Optional[_Union[ResultStatus, str]] = ..., item: _Optional[bytes] = ..., message: _Optional[str] = ..., leader: _Optional[str] = ..., old_size: _Optional[int] = ..., new_size: _Optional[int] = ..., index_units: _Optional[_Iterable[_Union[IndexUnits, _Mapping]]] = ..., collection_bytes: _Optional[int] = ..., count: _Optional[int] = ..., scanned: _Optional[int] = ..., bytes_read: _Optional[int] = ..., fetched_units: _Optional[int] = ..., last_key: _Optional[bytes] = ...) -> None: ...
+    packing_bytes: int
+    def __init__(self, id: _Optional[int] = ..., status: _Optional[_Union[ResultStatus, str]] = ..., item: _Optional[bytes] = ..., message: _Optional[str] = ..., leader: _Optional[str] = ..., old_size: _Optional[int] = ..., new_size: _Optional[int] = ..., index_units: _Optional[_Iterable[_Union[IndexUnits, _Mapping]]] = ..., collection_bytes: _Optional[int] = ..., count: _Optional[int] = ..., scanned: _Optional[int] = ..., bytes_read: _Optional[int] = ..., fetched_units: _Optional[int] = ..., last_key: _Optional[bytes] = ..., packing_bytes: _Optional[int] = ...) -> None: ...
 
 class PartitionLeader(_message.Message):
     __slots__ = ("partition", "leader", "term")

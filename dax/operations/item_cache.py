@@ -19,6 +19,7 @@ from dax.protocol.keys import key_attributes_of
 from dynamo.errors import SERVER_ERROR_STATUS, DynamoError
 from dynamo.limits import BATCH_GET_BYTES_MAX, ITEM_BYTES_MAX
 from dynamo.values import Item, item_size
+from dynamo.vectors import packed_item_size
 from runtime.threads import RunBlocking
 
 
@@ -28,6 +29,7 @@ class Loaded:
 
     item: Item | None
     size_bytes: int
+    billed_bytes: int
     # The cache value, or None if the item was not encoded for the cache.
     value: bytes | None
 
@@ -90,7 +92,7 @@ class ItemCache:
                 raise TableReplaced
         size_bytes = work_bytes(list(items.values()))
         values = await self._encode(keys, items, size_bytes) if is_strong else {}
-        return await run_sized(self._offload, size_bytes, _measured, items, values)
+        return await run_sized(self._offload, size_bytes, _measured, keys, items, values)
 
 
 def _names_of(keys: Sequence[ItemKey], items: Mapping[bytes, Item | None]) -> dict[bytes, Names]:
@@ -107,8 +109,16 @@ def _encoded(
     return {key: b"" if item is None else encode_item(ids[names[key]], names[key], item) for key, item in items.items()}
 
 
-def _measured(items: Mapping[bytes, Item | None], values: Mapping[bytes, bytes]) -> dict[bytes, Loaded]:
-    return {key: Loaded(item, item_size(item) if item else 0, values.get(key)) for key, item in items.items()}
+def _measured(
+    keys: Sequence[ItemKey], items: Mapping[bytes, Item | None], values: Mapping[bytes, bytes]
+) -> dict[bytes, Loaded]:
+    dimensions = {key.cache_key: key.table.vector_dimensions for key in keys}
+    loaded = {}
+    for key, item in items.items():
+        size_bytes = item_size(item) if item else 0
+        billed_bytes = packed_item_size(item, dimensions[key]) if item and dimensions[key] else size_bytes
+        loaded[key] = Loaded(item, size_bytes, billed_bytes, values.get(key))
+    return loaded
 
 
 def _values_of(loaded: Mapping[bytes, Loaded]) -> dict[bytes, bytes]:

@@ -121,5 +121,7 @@ def _projected(asked: Json, results: Sequence[_Result], lists: Mapping[int, Name
 
 def _capacity(request: Json, table_name: str, results: Sequence[_Result]) -> Json | None:
     """Return the ConsumedCapacity. As on AWS, hits are free and a miss costs an eventually consistent read."""
-    units = sum(read_units(result.size_bytes, consistent=False) for _, result in results if isinstance(result, Loaded))
+    units = sum(
+        read_units(result.billed_bytes, consistent=False) for _, result in results if isinstance(result, Loaded)
+    )
     return consumed_capacity_json(request.get("ReturnConsumedCapacity"), table_name, units) if units else None

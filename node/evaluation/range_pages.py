@@ -30,7 +30,7 @@ from dynamo.json_pieces import loads_any_size
 from dynamo.limits import PAGE_BYTES_MAX
 from dynamo.records import RECORD_HEAD_BYTES, record_json, record_size
 from dynamo.values import Item, encode_item
-from dynamo.vectors import packed_item_size, split_entry
+from dynamo.vectors import billed_size, split_entry
 from node.evaluation.cost import INLINE_WORK_MAX, expression_work, json_work
 from node.machine.history import History
 from node.machine.lineage import Lineage
@@ -83,6 +83,7 @@ class Page:
     bytes_read: int
     fetched_units: int
     last_key: bytes
+    packing_bytes: int = 0
 
 
 def logical_range(entries_id: int, request: data_pb2.RangeRead) -> tuple[bytes, bytes]:
@@ -263,9 +264,10 @@ class RangeReader:
             self._last_key, self._last_record = orjson.dumps({name: item[name] for name in self._key_names}), b""
 
     def _filter_and_keep(self, record: bytes) -> None:
-        item = loads_any_size(record_json(record))
         if self._vector_dimensions:
-            self._packing_bytes += packed_item_size(item, self._vector_dimensions) - record_size(record)
+            self._packing_bytes += billed_size(record, self._vector_dimensions) - record_size(record)
+        needs_item = self._filter is not None or self._projection is not None or self._projected
+        item = loads_any_size(record_json(record)) if needs_item else {}
         shown = {name: item[name] for name in self._projected if name in item} if self._projected else item
         if self._filter is None or matches(self._filter, shown, self._bindings):
             self._count += 1
@@ -322,4 +324,5 @@ class RangeReader:
             self._bytes_read + self._packing_bytes,
             self._fetched_units,
             self._last_key,
+            self._packing_bytes,
         )

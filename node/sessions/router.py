@@ -245,6 +245,7 @@ class RouterSession:
             bytes_read=page.bytes_read,
             fetched_units=page.fetched_units,
             last_key=page.last_key,
+            packing_bytes=page.packing_bytes,
         )
         self._add_bytes(size)
         self._touch()

@@ -27,14 +27,15 @@ _LIMIT_MAX: Final = (1 << 32) - 1
 class Page:
     """The results of one or more partitions, concatenated in key order."""
 
-    __slots__ = ("bytes_read", "count", "fetched_units", "items", "last_key", "scanned")
+    __slots__ = ("bytes_read", "count", "fetched_units", "items", "last_key", "scanned", "stored_bytes")
 
     def __init__(self) -> None:
         # Each element holds the JSON of several items, joined by commas.
         self.items: list[bytes] = []
         self.count = 0
         self.scanned = 0
-        self.bytes_read = 0
+        # A page is charged for `bytes_read` and limited by `stored_bytes`. They differ if its items have vectors.
+        self.bytes_read = self.stored_bytes = 0
         self.fetched_units = 0
         self.last_key = b""
 
@@ -44,6 +45,7 @@ class Page:
         self.count += result.count
         self.scanned += result.scanned
         self.bytes_read += result.bytes_read
+        self.stored_bytes += result.bytes_read - result.packing_bytes
         self.fetched_units += result.fetched_units
         self.last_key = result.last_key
 

@@ -80,8 +80,8 @@ class ScanMerge:
 
     def _remaining(self) -> tuple[int, int]:
         limit_left = self._limit - self.page.scanned if self._limit else 0
-        # A slice can report more bytes than its limit, because packing makes a vector of short numbers larger.
-        return limit_left, max(1, self._bytes_max - self.page.bytes_read)
+        # An older node does not report `packing_bytes`, so its slice can seem larger than its limit.
+        return limit_left, max(1, self._bytes_max - self.page.stored_bytes)
 
     def _start_read(self, position: int) -> SliceRead:
         self._in_flight.add(position)
@@ -92,7 +92,7 @@ class ScanMerge:
         if (read.limit, read.bytes_max) == (limit_left, bytes_left):
             return True
         within_limit = not limit_left or result.scanned < limit_left
-        return not result.last_key and within_limit and result.bytes_read < bytes_left
+        return not result.last_key and within_limit and result.bytes_read - result.packing_bytes < bytes_left
 
     def _merge(self, result: data_pb2.Result) -> bool:
         """Append the next slice's result to the page, and return whether the page is complete."""
@@ -115,7 +115,7 @@ class ScanMerge:
             return 2 * self._width
         limit_left, bytes_left = self._remaining()
         read_span = sum(self._spans[: self._head])
-        spans = [bytes_left * read_span // max(1, page.bytes_read)]
+        spans = [bytes_left * read_span // max(1, page.stored_bytes)]
         if limit_left:
             spans.append(limit_left * read_span // page.scanned)
         span_left = min(spans)

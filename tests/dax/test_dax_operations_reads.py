@@ -8,6 +8,7 @@ import pytest
 from dax_operations_bench import ITEM_TTL_S, QUERY_TTL_S, TABLE, item, key, on_bench, same_error
 from refusals import refused
 from table_builder import GlobalIndex
+from vector_requests import vector_index
 
 from dynamo.arns import table_arn
 from dynamo.errors import service_unavailable
@@ -44,6 +45,13 @@ async def test_consumed_capacity_is_reported_for_a_cache_miss_but_not_for_a_hit(
     assert miss == await bench.http("GetItem", Key=key(), **TOTAL)
     assert [call.request["ConsistentRead"] for call in bench.tables.calls] == [True]
     assert await bench.dax("GetItem", Key=key(), **TOTAL) == {"Item": miss["Item"]}
+
+
+@on_bench()
+async def test_a_cache_miss_counts_a_vector_as_four_bytes_for_each_dimension(bench):
+    await bench.recreate(VectorIndexes=[vector_index("near", Dimensions=1000)])
+    await bench.http("PutItem", Item=key() | {"v": {"L": [{"N": "7" * 38}] * 1000}})
+    assert (await bench.dax("GetItem", Key=key(), **TOTAL))["ConsumedCapacity"]["CapacityUnits"] == 0.5
 
 
 @on_bench()

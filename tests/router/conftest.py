@@ -327,6 +327,7 @@ class StoreBench:
             count=page.count,
             scanned=page.scanned,
             bytes_read=page.bytes_read,
+            packing_bytes=page.packing_bytes,
             fetched_units=page.fetched_units,
             last_key=page.last_key,
         )

@@ -12,8 +12,9 @@ import pytest
 from vector_requests import numbers, vector_index
 
 from dynamo.keys import KeyAttribute, KeySchema
+from dynamo.records import encode_record
 from dynamo.requests.vector_indexes import parse_vector_indexes
-from dynamo.vectors import encode_entry
+from dynamo.vectors import billed_size, encode_entry, packed_item_size
 from node.storage import keyspace
 from router.limits import CATALOG_READ_INTERVAL_MS_MAX, SEARCH_S_MAX
 from router.operations.index_messages import index_message
@@ -346,3 +347,36 @@ def test_every_read_counts_four_bytes_for_each_dimension(store_bench, number):
         == 5
     )
     assert units("Scan", table) == 5
+
+
+@pytest.mark.parametrize("number", ["7", "7" * 38])
+def test_scan_page_ends_at_one_megabyte_of_stored_items_whatever_their_vectors_cost(store_bench, number):
+    add_table(store_bench, Dimensions=1000)
+    store_bench.add_table("plain", "pk N")
+    for key in range(120):
+        item = {"pk": {"N": str(key)}, "v": {"L": numbers(*[number] * 1000)}, "text": {"S": "x" * 10_000}}
+        store_bench.store("docs", item)
+        store_bench.store("plain", item)
+    docs, plain = (store_bench.call("Scan", {"TableName": name, "Select": "COUNT"}) for name in ("docs", "plain"))
+    assert docs.response["Count"] == plain.response["Count"] < 120
+
+
+VECTOR = {"L": numbers(1, "7" * 38)}
+
+
+@pytest.mark.parametrize(
+    "item",
+    [
+        pytest.param({"a": RED, "v": VECTOR, "w": VECTOR, "z": VECTOR}, id="two vectors"),
+        pytest.param({"m": {"M": {"v": VECTOR}}}, id="a nested list of the same name"),
+        pytest.param({"m": {"M": {"v": VECTOR}}, "v": VECTOR}, id="a nested list before the vector"),
+        pytest.param({"m": {"M": {"v": {"L": numbers(1)}}}, "v": VECTOR}, id="a shorter nested list before it"),
+        pytest.param({'x"v': VECTOR, "v": VECTOR}, id="a name that ends alike"),
+        pytest.param({"v": {"L": [*numbers(1, 2), {"S": "]}"}]}}, id="a string after the numbers"),
+        pytest.param({"v": {"L": [{"L": numbers(1, 2)}]}}, id="a list in a list"),
+        pytest.param({"v": {"L": [*numbers(1, 2), {"L": []}]}}, id="an empty list after the numbers"),
+    ],
+)
+def test_billed_size_finds_only_the_real_vectors_in_a_record(item):
+    dimensions = {"v": 2, "w": 2}
+    assert billed_size(encode_record(item), dimensions) == packed_item_size(item, dimensions)
