@@ -201,7 +201,8 @@ def test_list_backups_paginates_and_filters_by_time_type_and_region(user: User) 
 def test_describing_an_unknown_backup_export_or_import_returns_not_found(user: User, kind: str) -> None:
     arn = "arn:aws:dynamodb:us-east-1:000000000000:table/music/backup/01489173575360-b308cd7d"
     describe = getattr(user.db, f"describe_{kind.lower()}")
-    assert refusal(describe, **{f"{kind}Arn": arn}) == (f"{kind}NotFoundException", f"{kind} not found: {arn}")
+    detail = f"Import with arn: {arn} doesn't exist" if kind == "Import" else arn
+    assert refusal(describe, **{f"{kind}Arn": arn}) == (f"{kind}NotFoundException", f"{kind} not found: {detail}")
 
 
 @pytest.mark.fast
