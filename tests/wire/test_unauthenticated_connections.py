@@ -61,11 +61,13 @@ async def until_closed(reader, writer) -> None:
 
 @on_loop
 async def test_large_message_is_accepted_only_on_an_authenticated_call() -> None:
-    async with serving(UnauthenticatedLimits()) as (_, call):
+    async with serving(UnauthenticatedLimits()) as (port, call):
         assert await call(b"small")
         with pytest.raises(grpc.RpcError):
             await call(LARGE)
-        assert await call(LARGE, metadata=KEY, wait_for_ready=True)
+        # The server is closing the first connection, and its channel may not have noticed yet.
+        async with services.open_channel(f"127.0.0.1:{port}") as channel:
+            assert await channel.unary_unary(PATH)(LARGE, metadata=KEY)
 
 
 @pytest.mark.parametrize(
