@@ -38,7 +38,8 @@ from testbed.harness.waiting import wait_until
 
 pytestmark = [
     pytest.mark.cluster,
-    pytest.mark.timeout(400),
+    # The longest session takes 100 s alone, and several times as long beside other clusters on two cores.
+    pytest.mark.timeout(800),
     pytest.mark.rotating("server/admin", "tests/console", separate=True),
 ]
 

@@ -7,7 +7,7 @@ import { chromium } from "playwright-core";
 
 const [executablePath, url, directory] = process.argv.slice(2);
 // The default timeout. Scripts wait for effects, never for a fixed time.
-const TIMEOUT_MS = 15_000;
+const TIMEOUT_MS = 30_000;
 const QUIET = [
   "--disable-gpu",
   "--disable-quic",
