@@ -103,10 +103,10 @@ class EncryptionUpkeep:
     def follow(self, tables: Iterable[pb.Table], *, is_catalog_confirmed: bool) -> None:
         """Start any purge, rewrite or key rotation that is due. A rotation starts only if `is_catalog_confirmed`."""
         catalog = self._host.catalog
-        if catalog is None or self._is_working:
+        if self._is_working:
             return
-        if not catalog.encryption.root_key_id:
-            # A store that has started to encrypt must finish, even if a recovered catalog has lost the request.
+        if catalog is None or not catalog.encryption.root_key_id:
+            # A store that has started to encrypt must finish, even if the catalog is unknown or has lost the request.
             self._start_if_needed(set(), "")
             return
         self._keys.confirmed_version = catalog.encryption.root_key_id

@@ -6,7 +6,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from typing import Any
 
 import pytest
-from scripted_cluster import Json, ScriptedCluster
+from scripted_cluster import Json, ScriptedCluster, StartCluster
 from table_builder import GlobalIndex, table_definition
 
 from node.base.disk_space import MIB, WAIT_SHOWN_S, Gauge
@@ -117,6 +117,26 @@ def test_table_encryption_pauses_on_a_node_that_is_low_on_disk_space(cluster: Di
     cluster.set_free(UNLIMITED_BYTES)
     cluster.poll_until(lambda: cluster.table()["SSEDescription"]["Status"] == "ENABLED")
     assert not cluster.waiting("n3")
+
+
+@pytest.mark.fast
+def test_interrupted_rewrite_finishes_on_a_node_that_has_no_catalog(start_cluster: StartCluster) -> None:
+    cluster = start_cluster(partitions=1, machines=4, encryption=Encryption.KEY_LATER)
+    cluster.create_table(TABLE)
+    machine = cluster.machines["n4"]
+    for number in range(3):
+        cluster.request("PutItem", TableName=TABLE, Item={"k": {"S": f"large{number}"}, "v": {"S": "x" * 390_000}})
+    machine.free_bytes = 5 * MIB
+    cluster.request("UpdateTable", TableName=TABLE, SSESpecification={"Enabled": True})
+    cluster.poll_until(lambda: machine.process.host.space.waiting_jobs())
+    for node_id in ("n1", "n2", "n3"):
+        cluster.cut("n4", node_id)
+    machine.crash(power_loss=False, restart_after_s=0.0)
+    cluster.run_for(WAIT_S)
+    assert "encryption" in machine.process.host.space.waiting_jobs()
+    machine.free_bytes = machine.disk_bytes
+    cluster.poll_until(lambda: not machine.process.store.to_rewrite)
+    assert machine.process.host.catalog is None
 
 
 def test_a_key_rotation_does_not_begin_on_a_disk_that_is_short_of_space(cluster: Disks) -> None:

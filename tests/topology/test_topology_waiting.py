@@ -118,6 +118,13 @@ def test_status_reports_a_move_to_a_node_that_is_too_slow_to_report() -> None:
     assert lines(layout, statuses) == ["the move of partition 1 cannot finish while node n4 is slow"]
 
 
+def test_status_reports_a_slow_node_that_has_restarted_and_measures_no_links_yet() -> None:
+    layout = layout_of(nodes=4)
+    statuses = statuses_of(layout)
+    statuses["n1"].latencies.round_trips["n4"].low_s = 10.0
+    assert "the encryption of Music cannot finish while node n4 is slow" in lines(layout, statuses, "Music")
+
+
 def test_status_reports_a_leadership_transfer_blocked_by_a_slow_disk_or_node() -> None:
     layout = moving_to_n4()
     statuses = statuses_of(layout)

@@ -111,6 +111,9 @@ class _Cluster:
         ):
             return "is cut off from the cluster"
         round_trip = status.latencies.round_trips.get(hub)
+        if round_trip is None and hub:
+            # A node sends no pings until it has received a catalog.
+            round_trip = self._statuses[hub].latencies.round_trips.get(node_id)
         if round_trip is not None and round_trip.low_s > ROUND_TRIP_S_MAX and hub not in status.detours:
             return SLOW
         if not leader:
