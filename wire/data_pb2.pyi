@@ -1201,16 +1201,25 @@ class EncryptionProgress(_message.Message):
     def __init__(self, table_id: _Optional[int] = ..., partition: _Optional[int] = ...) -> None: ...
 
 class NodeReportReply(_message.Message):
-    __slots__ = ("accepted", "catalog", "disks", "purge_round")
+    __slots__ = ("accepted", "catalog", "disks", "purge_round", "confirmed_terms")
+    class ConfirmedTermsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: int
+        value: int
+        def __init__(self, key: _Optional[int] = ..., value: _Optional[int] = ...) -> None: ...
     ACCEPTED_FIELD_NUMBER: _ClassVar[int]
     CATALOG_FIELD_NUMBER: _ClassVar[int]
     DISKS_FIELD_NUMBER: _ClassVar[int]
     PURGE_ROUND_FIELD_NUMBER: _ClassVar[int]
+    CONFIRMED_TERMS_FIELD_NUMBER: _ClassVar[int]
     accepted: bool
     catalog: _catalog_pb2.Catalog
     disks: _containers.RepeatedCompositeFieldContainer[DiskReport]
     purge_round: float
-    def __init__(self, accepted: _Optional[bool] = ..., catalog: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ..., disks: _Optional[_Iterable[_Union[DiskReport, _Mapping]]] = ..., purge_round: _Optional[float] = ...) -> None: ...
+    confirmed_terms: _containers.ScalarMap[int, int]
+    def __init__(self, accepted: _Optional[bool] = ..., catalog: _Optional[_Union[_catalog_pb2.Catalog, _Mapping]] = ..., disks: _Optional[_Iterable[_Union[DiskReport, _Mapping]]] = ..., purge_round: _Optional[float] = ..., confirmed_terms: _Optional[_Mapping[int, int]] = ...) -> None: ...
 
 class SweepRequest(_message.Message):
     __slots__ = ("partitions",)

@@ -115,6 +115,8 @@ CATALOG_CHANGES_LEVEL = 13
 ONE_STEP_TABLES_LEVEL = 13
 # A table's settings have the time of its second-to-last change of class, which limits further changes.
 CLASS_CHANGES_LEVEL = 13
+# A voter can confirm the catalog for the leader of a recovered partition (NodeReportReply.confirmed_terms).
+CONFIRMED_TERMS_LEVEL = 13
 # A node reports Result.packing_bytes at any level, because older routers ignore it.
 
 # The level that each CatalogCommand requires. An older catalog replica would ignore an unknown command and diverge.

@@ -6,7 +6,7 @@ was down. Every node, leader or not, responds with its catalog if that is newer 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from copy import deepcopy
 from typing import Any, Final
@@ -84,13 +84,16 @@ class ReportSender:
     def _candidates(self, known: list[str]) -> list[str]:
         """Return the nodes to try as the catalog's leader: first the likely ones, then one of the remaining nodes.
 
-        Each failed search moves on to a different remaining node.
+        Each failed search moves on to a different remaining node. Before that one come the voters of the recovered
+        partitions that this node leads, because they may be able to confirm its catalog.
         """
         host = self._host
         group = host.replicas.groups.get(CATALOG_PARTITION)
         record = find(host.catalog, CATALOG_PARTITION) if host.catalog is not None else None
         members = holders(record) if record is not None else host.settings.partitions[CATALOG_PARTITION]
-        likely = [group.leader_id if group is not None else None, self._last_leader, *members]
+        waiting = [replica.group for replica in host.terms_awaiting_catalog() if replica.group.is_leader]
+        voters = [voter for one in waiting for voter in one.membership.voters]
+        likely = [group.leader_id if group is not None else None, self._last_leader, *members, *voters]
         found = [node_id for node_id in dict.fromkeys(likely) if node_id is not None and node_id in known]
         others = [node_id for node_id in known if node_id not in found]
         return [*found, others[self._searches % len(others)]] if others else found
@@ -128,10 +131,22 @@ class ReportSender:
                 self._fetching.add(node_id)
                 self._tasks.start(f"catalog:{node_id}", self._fetch_catalog(node_id, address, report))
             return None
-        if not (self._take_catalog(reply) and reply.accepted):
+        if not self._take_catalog(reply):
+            return None
+        if not reply.accepted:
+            self._take_confirmations(node_id, reply.confirmed_terms)
             return None
         self._host.space.update_peers(reply.disks)
         return reply
+
+    def _take_confirmations(self, node_id: str, terms: Mapping[int, int]) -> None:
+        """Adopt the terms for which a voter has confirmed its catalog. This node's catalog must be at least as new."""
+        confirmed = {
+            replica: min(term, terms[replica.group.group_id])
+            for replica, term in self._host.terms_awaiting_catalog().items()
+            if replica.group.group_id in terms and node_id in replica.group.membership.voters
+        }
+        self._host.confirm_catalog(confirmed)
 
     async def _fetch_catalog(self, node_id: str, address: str, report: data_pb2.NodeReport) -> None:
         """Repeat a report with enough time for a slow link. The search goes on meanwhile, as the node may be down.

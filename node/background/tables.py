@@ -50,7 +50,7 @@ from topology.placement.splits import has_plans
 from wire import catalog_pb2, data_pb2, log_pb2
 from wire.detours import Detours
 from wire.http2.unary import UnaryChannel
-from wire.levels import DISK_SPACE_LEVEL, LEVEL, LOG_CHECKS_LEVEL, REPORT_STREAMS_LEVEL
+from wire.levels import CONFIRMED_TERMS_LEVEL, DISK_SPACE_LEVEL, LEVEL, LOG_CHECKS_LEVEL, REPORT_STREAMS_LEVEL
 
 log = get_logger()
 
@@ -308,6 +308,9 @@ class TableDaemon:
         if catalog is not None and catalog.version > report.catalog_version:
             known_version = 0 if report.wants_whole_catalog else report.catalog_version
             reply.catalog.CopyFrom(self._host.manager.catalog.update_for(known_version, report.level))
+        if not reply.accepted and self._host.level >= CONFIRMED_TERMS_LEVEL:
+            replicas = self._host.replicas.items()
+            reply.confirmed_terms.update({one: held.confirmed_term for one, held in replicas if held.confirmed_term})
         if reply.accepted and (catalog is None or report.node_id not in catalog.former_nodes):
             # A report that has crossed a slow link may have been sent before its node noticed that.
             latencies = self._host.latency_watch.latencies

@@ -142,6 +142,25 @@ def test_recovered_partition_serves_only_after_its_catalog_is_confirmed(start_cl
     put(cluster, "new")
 
 
+def test_recovered_leader_that_cannot_reach_the_catalog_serves_if_a_follower_has(start_cluster):
+    cluster, moment = start_with_early_write(start_cluster, is_durable=False, machines=4)
+    cut_power(cluster, n1=moment)
+    start(cluster, *cluster.machines)
+    cluster.settle()
+    assert cluster.leaders() == {0: "n1", 1: "n2"}
+    cluster.machines["n2"].process.host.start_transfer(1, "n4")
+    cluster.run_until(lambda: cluster.leaders().get(1) == "n4")
+    # No node can relay between n2 and n1, and the restart makes n2 forget its confirmation.
+    for link in (("n2", "n1"), ("n2", "n3"), ("n4", "n1")):
+        cluster.cut(*link)
+    cluster.machines["n2"].crash(power_loss=False, restart_after_s=0.0)
+    cluster.poll_until(lambda: cluster.leaders().get(1) == "n2")
+    assert cluster.machines["n2"].process.host.group(1).term > TERMS_SKIPPED
+    put(cluster, "new")
+    assert keys_in(cluster) == {"early", "new"}
+    assert cluster.leaders() == {0: "n1", 1: "n2"}
+
+
 # ---------------------------------------------------------------------------------------------- disks that ignore syncs
 def lose_silently(cluster: ScriptedCluster, moment: float, elections: int = 1) -> None:
     """Leave only n3 with the item `late`, and then have the other nodes acknowledge the item `new`."""
