@@ -47,7 +47,8 @@ class ChildBirths:
     def finish(self, parent_id: int, split: log_pb2.Split) -> None:
         group = self._open_group(split.child, ())
         parent, child = self._replicas[parent_id], self._replicas[split.child]
-        child.confirmed_term = parent.confirmed_term
+        # A later term of the parent could hide a recovery of the child, whose terms start at that of the split.
+        child.confirmed_term = min(parent.confirmed_term, split.term)
         for stream_id, stream in parent.state.history.streams.items():
             child.state.history.streams[stream_id].snapshot = stream.snapshot
         self._parts.host.journal_changed(split.child)

@@ -11,6 +11,7 @@ from table_builder import table_definition
 
 from node.storage.errors import StoreError
 from replication.group import ReplicationSettings
+from replication.messages import Kind
 from replication.raft.recovery import TERMS_SKIPPED
 from simulation.base.knobs import Encryption
 from simulation.core.run import forgotten_children
@@ -159,6 +160,37 @@ def test_recovered_leader_that_cannot_reach_the_catalog_serves_if_a_follower_has
     put(cluster, "new")
     assert keys_in(cluster) == {"early", "new"}
     assert cluster.leaders() == {0: "n1", 1: "n2"}
+
+
+def test_replica_that_applies_a_split_late_still_notices_the_next_recovery_of_the_child(start_cluster):
+    """It has confirmed the catalog in a term of the parent that the child has never reached."""
+    cluster, moment = start_with_early_write(start_cluster, is_durable=False, machines=4)
+    cut_power(cluster, n1=moment)
+    start(cluster, *cluster.machines)
+    cluster.settle()
+    kill(cluster, "n4")
+    Faults(cluster).operator.split(1, bytes(HASH_BYTES - 1) + b"\x01")
+    cluster.poll_until(lambda: len(cluster.leaders()) == 3)
+    for target in ("n3", "n2") * 2:
+        cluster.machines[cluster.leaders()[1]].process.host.start_transfer(1, target)
+        cluster.poll_until(lambda target=target: cluster.leaders().get(1) == target)
+    late = cluster.machines["n4"]
+    send = cluster.network.send
+
+    def send_no_entries_to_n4(process, target, group, message):
+        if target != "n4" or (group == 1 and message.kind is not Kind.APPEND):
+            send(process, target, group, message)
+
+    cluster.network.send = send_no_entries_to_n4
+    late.is_kept_down = False
+    late.start()
+    cluster.run_for(1.5)
+    late.crash(power_loss=False, restart_after_s=0.0)
+    cluster.run_for(1.5)
+    del cluster.network.send
+    cluster.poll_until(lambda: len(late.process.host.replicas) == 2)
+    parent, child = late.process.host.replicas.values()
+    assert child.confirmed_term <= child.group.term < parent.confirmed_term
 
 
 # ---------------------------------------------------------------------------------------------- disks that ignore syncs
