@@ -19,7 +19,14 @@ from wire.http_client import http_url
 from wire.tls import CA_FILE
 
 BOOTSTRAP: Final = Path(__file__).with_name("bootstrap.py")
+# Prefixes of variables. SDKs keep adding sources of credentials, so only the listed AWS settings are inherited.
+_WITHHELD: Final = ("AWS_", "AMAZON_", "EC2_", "TRIZONE_FAULT_TOKEN", "TRIZONE_CONTROL_URL")
+_INHERITED: Final = ("AWS_ENDPOINT_URL", "AWS_LAMBDA_LOG_", "AWS_CA_BUNDLE", "AWS_MAX_ATTEMPTS", "AWS_RETRY_MODE")
+_PROFILES: Final = ("AWS_PROFILE", "AWS_DEFAULT_PROFILE")
 _CREDENTIAL_FILES: Final = ("AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE", "BOTO_CONFIG")
+_KEYS: Final = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN")
+_SOURCES: Final = (*_KEYS, *_PROFILES, "AWS_SHARED_CREDENTIALS_FILE", "AWS_WEB_IDENTITY_", "AWS_CONTAINER_CREDENTIALS_")
+_NO_METADATA: Final = "AWS_EC2_METADATA_DISABLED"
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,21 +64,21 @@ def program_of(
 
 
 def _identity(function: FunctionSettings, inherited: Mapping[str, str], cluster: ClusterSettings) -> dict[str, str]:
-    """Return the environment variables that the function inherits.
-
-    If the cluster has an access file, the variables must give the function no access to the operator's credentials.
-    """
-    kept = {key: value for key, value in inherited.items() if key != "TRIZONE_FAULT_TOKEN"}
-    if cluster.security.access_file:
-        return {
-            **{key: value for key, value in kept.items() if not key.startswith("AWS_")},
-            **dict.fromkeys(_CREDENTIAL_FILES, os.devnull),
-            "AWS_EC2_METADATA_DISABLED": "true",
-        }
-    # A dummy session token would invalidate real keys.
-    has_keys = "AWS_ACCESS_KEY_ID" in inherited or "AWS_ACCESS_KEY_ID" in function.env
-    credentials = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", *(() if has_keys else ("AWS_SESSION_TOKEN",)))
-    return dict.fromkeys(credentials, "local") | kept
+    """Return the variables that the function inherits. They lead to no credentials that its definition omits."""
+    kept = {
+        key: value for key, value in inherited.items() if key.startswith(_INHERITED) or not key.startswith(_WITHHELD)
+    }
+    kept[_NO_METADATA] = "true"
+    if function.env.keys().isdisjoint(_PROFILES):
+        # Web identity, SSO and credential processes are configured in these files too.
+        kept |= dict.fromkeys(_CREDENTIAL_FILES, os.devnull)
+    else:
+        kept |= {key: inherited[key] for key in _CREDENTIAL_FILES if key in inherited}
+    uses_metadata = function.env.get(_NO_METADATA, "true").lower() != "true"
+    # Dummy keys would take precedence over any other source.
+    if cluster.security.access_file or uses_metadata or any(key.startswith(_SOURCES) for key in function.env):
+        return kept
+    return kept | dict.fromkeys(_KEYS, "local")
 
 
 def _endpoints(router: RouterSettings, cluster: ClusterSettings) -> dict[str, str]:
