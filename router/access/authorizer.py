@@ -21,7 +21,7 @@ from dynamo.arns import own_account, table_arn
 from dynamo.errors import DynamoError, invalid_parameter, kms_error, service_unavailable
 from dynamo.requests.resource_policy import canonical_policy
 from dynamo.wording import reworded
-from router.access.key_labels import KeyLabels, labels_in
+from router.access.key_labels import KeyLabels, labels_in, restriction_message
 from router.access.needs import Requirement, Scope
 from router.access.policy_warnings import PolicyWarnings, log_policy_warning
 from router.access.resources import ResourceFacts, facts_of, parse_resource_policy
@@ -307,8 +307,11 @@ class Authorizer:
         if not caller.is_checked:
             return None, False
         uses_labels = labels_in((*caller.principal.policies, caller.principal.session_policy), (action,))
-        if (labels := self.key_labels.find(arn) if uses_labels else {}) is None:
-            return service_unavailable("The aliases and tags of the table's KMS key are being loaded"), True
+        labels, restricted = self.key_labels.find(arn) if uses_labels else {}, self.key_labels.restricted
+        if labels is None or restricted is None:
+            return service_unavailable("The policy, aliases and tags of the table's KMS key are being loaded"), True
+        if action in restricted.get(arn, ()):
+            return kms_error("AccessDeniedException", restriction_message(arn, action)), True
         decision = evaluate(caller.principal, need, self._context(caller, ResourceFacts(tags=labels), region))
         if decision.is_allowed:
             return None, decision.is_conditional

@@ -24,6 +24,13 @@ def labels_in(policies: Iterable[Policy | None], actions: Iterable[str] = TABLE_
     return {key for statement in statements for key in statement.keys if key.startswith(_LABELS)}
 
 
+def restriction_message(arn: str, action: str) -> str:
+    return (
+        f"The policy of {arn} restricts {action}, which is denied to everyone because Trizone cannot evaluate key "
+        "policies. As the root user, restore the default policy with PutKeyPolicy"
+    )
+
+
 async def _nothing() -> None:
     pass
 
@@ -38,6 +45,8 @@ class KeyLabels:
         self.default: Context | None = None
         # The ARNs that `find` did not find. The next copy includes them, without labels if the keys do not exist.
         self.missed: frozenset[str] = frozenset()
+        # The actions that stored key policies restrict, by ARN. None until the keys have been read.
+        self.restricted: Mapping[str, frozenset[str]] | None = {}
         # Set by the task that maintains the copy. `wake` requests an update from any thread, and `refresh` awaits it.
         self.wake: Callable[[], object] = lambda: None
         self.refresh: Callable[[], Awaitable[None]] = _nothing

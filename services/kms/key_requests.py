@@ -50,7 +50,7 @@ def check_key_type(request: Json) -> None:
 
 
 def checked_policy(policy: str) -> str:
-    """Validate and return a key policy. Only its basic structure is checked, because key policies are not enforced."""
+    """Validate the size and the basic structure of a key policy, and return it."""
     if len(policy.encode()) > POLICY_BYTES_MAX:
         raise errors.limit_exceeded(f"A key policy can have at most {POLICY_BYTES_MAX} bytes")
     try:

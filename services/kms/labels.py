@@ -1,6 +1,7 @@
 """Refreshes a router's copy of the aliases and tags (labels) of KMS keys, which policy conditions can use.
 
-Invariant: nothing is read until a policy that covers the use of a table's key mentions aliases or tags.
+It also copies what the stored key policies restrict. Invariant: the keys are read only every AGE_S_MAX, unless a key
+policy restricts one, or a policy that covers the use of a table's key mentions aliases or tags.
 """
 
 from __future__ import annotations
@@ -12,14 +13,18 @@ from typing import Final
 
 from access.callers import Context
 from access.keys import key_names
+from dynamo.arns import root_arn
 from dynamo.errors import DynamoError
 from router.access.files import AccessFiles
-from router.access.key_labels import labels_in
+from router.access.key_labels import labels_in, restriction_message
 from services.jobs.cluster import Cluster
+from services.kms.key_policies import restricted_actions
+from services.kms.keys import Key
 from services.kms.permissions import labels_of
 from services.kms.store import KeyStore
 
 REFRESH_INTERVAL_S: Final = 5.0
+FIRST_READ_RETRY_S: Final = 0.1
 # Labels older than this are dropped, so that requests fail rather than use stale ones. AWS allows the same delay.
 AGE_S_MAX: Final = 300.0
 
@@ -36,6 +41,8 @@ class LabelFollower:
         self._in_file = labels_in(access.accounts.policies)
         if cluster.settings.kms.endpoint:
             self._labels.default = {}
+        else:
+            self._labels.restricted = None
 
     async def run(self) -> None:
         woken = asyncio.Event()
@@ -51,15 +58,17 @@ class LabelFollower:
         while True:
             woken.clear()
             await self.refresh()
+            # During an upgrade, an older router can still store a key policy that restricts.
+            pause_s = REFRESH_INTERVAL_S if self._is_needed() or self._labels.restricted else AGE_S_MAX
             with suppress(TimeoutError):
-                async with asyncio.timeout(REFRESH_INTERVAL_S if self._is_needed() else None):
+                async with asyncio.timeout(FIRST_READ_RETRY_S if self._labels.restricted is None else pause_s):
                     await woken.wait()
 
     def _is_needed(self) -> bool:
         return bool(self._in_file or self._labels.missed)
 
     async def refresh(self) -> None:
-        """Read the aliases and tags of the KMS keys again, if a policy needs them."""
+        """Read the policies of the KMS keys again, and their aliases and tags if a policy needs them."""
         labels, clock = self._labels, self._cluster.clock
         if self._cluster.settings.kms.endpoint:
             names = key_names(self._in_file) or "the aliases or tags of keys"
@@ -70,9 +79,11 @@ class LabelFollower:
             # If no policy needs the copy, clear it so that it cannot go stale.
             found: dict[str, Context] = {}
             try:
+                keys = await KeyStore(self._cluster).stored_keys()
+                self._copy_restrictions(keys)
                 if self._is_needed():
                     found = {arn: {} for arn in labels.missed}
-                    found |= await self._read()
+                    found |= await self._read(keys)
                     self._read_at_s = clock.monotonic()
             except DynamoError:
                 if clock.monotonic() - self._read_at_s < AGE_S_MAX:
@@ -83,9 +94,18 @@ class LabelFollower:
                 # Invalidate the callers' cached authorization decisions.
                 self._access.changed()
 
-    async def _read(self) -> dict[str, Context]:
-        store = KeyStore(self._cluster)
+    def _copy_restrictions(self, keys: list[Key]) -> None:
+        found = {key.arn: actions for key in keys if (actions := restricted_actions(key.policy, root_arn()))}
+        previous, self._labels.restricted = self._labels.restricted or {}, found
+        for arn in {*previous, *found}:
+            self._cluster.authorizer.warnings.report(
+                arn, restriction_message(arn, min(found[arn])) if arn in found else ""
+            )
+        if found != previous:
+            self._access.changed()
+
+    async def _read(self, keys: list[Key]) -> dict[str, Context]:
         aliases: dict[str, list[str]] = {}
-        for alias in await store.stored_aliases():
+        for alias in await KeyStore(self._cluster).stored_aliases():
             aliases.setdefault(alias.key_id, []).append(alias.name)
-        return {key.arn: labels_of(key, aliases.get(key.id, ())) for key in await store.stored_keys()}
+        return {key.arn: labels_of(key, aliases.get(key.id, ())) for key in keys}

@@ -1,21 +1,24 @@
-"""The permissions that requests to the built-in KMS need. Key policies are not evaluated."""
+"""The permissions that requests to the built-in KMS need."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Final
 
 import orjson
 
 from access.callers import UNRESTRICTED, Caller, Context, Need
-from access.keys import SYMMETRIC_KEY, key_names
+from access.keys import SYMMETRIC_KEY
 from dynamo.arns import own_account, root_arn
+from router.access.key_labels import restriction_message
 from router.access.needs import request_tag_keys, resource_tag_keys, tag_keys, tag_name_keys
 from runtime.json_type import Json
 from services.jobs.cluster import Cluster
-from services.kms import names
+from services.kms import errors, names
 from services.kms.ciphertexts import material_of
+from services.kms.key_policies import restricted_actions
+from services.kms.key_requests import checked_policy
 from services.kms.keys import DEFAULT_ROTATION_DAYS, Key
 from services.kms.port import AWS_MANAGED_ALIAS, KmsRefused
 from services.kms.store import KeyStore
@@ -23,7 +26,9 @@ from services.kms.store import KeyStore
 _WITHOUT_KEY: Final = ("CreateKey", "ListKeys", "ListAliases")
 _ON_ALIAS: Final = ("CreateAlias", "UpdateAlias", "DeleteAlias")
 _CRYPTOGRAPHIC: Final = ("Encrypt", "Decrypt", "GenerateDataKey", "GenerateDataKeyWithoutPlaintext")
-_CHANGING_LABELS: Final = ("CreateKey", "TagResource", "UntagResource", *_ON_ALIAS)
+_CHANGING_LABELS: Final = ("CreateKey", "TagResource", "UntagResource", "PutKeyPolicy", *_ON_ALIAS)
+# What root can always do, so that it can replace a policy that restricts the key.
+_REPAIRS: Final = ("DescribeKey", "GetKeyPolicy", "PutKeyPolicy")
 _BUILT_IN_KEY: Final[Context] = {**SYMMETRIC_KEY, "kms:keyorigin": ("AWS_KMS",), "kms:multiregion": ("false",)}
 # Maps an operation to its request field that is also a condition key, and that field's default.
 _MEMBER_KEYS: Final = {
@@ -48,42 +53,34 @@ async def authorize(cluster: Cluster, caller: Caller, region: str, operation: st
     needs = _Needs(KeyStore(cluster), region, dict(request), uses_aliases=uses_aliases)
     await needs.collect(operation)
     cluster.authorizer.require(caller, needs.found, region)
-    if needs.unresolved is not None and caller.is_checked:
-        raise needs.unresolved
+    if caller.is_checked:
+        if needs.unresolved is not None:
+            raise needs.unresolved
+        if needs.restricted and not (principal.is_root and operation in _REPAIRS):
+            raise KmsRefused("AccessDeniedException", needs.restricted)
+        if "Policy" in request:
+            _refuse_restrictions(request["Policy"])
     return needs.request
 
 
 async def apply_change(cluster: Cluster, caller: Caller, operation: str, request: Json, response: Json) -> None:
-    """After a request, refresh the authorizer's key labels, and warn about a key policy that will not be enforced."""
+    """After a request, refresh the authorizer's key labels, and warn about grants in a key policy."""
     if operation in _CHANGING_LABELS:
         await cluster.authorizer.key_labels.refresh()
-    if caller.is_checked and operation in ("CreateKey", "PutKeyPolicy") and "Policy" in request:
+    if caller.is_checked and "Policy" in request:
         key = request["KeyId"] if operation == "PutKeyPolicy" else response["KeyMetadata"]["KeyId"]
+        listed = orjson.loads(request["Policy"])["Statement"]
         subject = f"the policy of KMS key {key.rpartition('/')[2]}"
-        cluster.authorizer.warnings.report(subject, key_policy_warning(subject, request["Policy"]))
+        warning = f"{subject} grants nothing, because only identity policies give access to a key"
+        cluster.authorizer.warnings.report(subject, warning if isinstance(listed, list) and listed[1:] else "")
 
 
-def key_policy_warning(subject: str, text: str) -> str:
-    """Return a warning that a key policy is ignored, or "" if it equals the default. `text` must have a Statement."""
-    listed = orjson.loads(text)["Statement"]
-    statements = [one for one in (listed if isinstance(listed, list) else [listed]) if isinstance(one, dict)]
-    if statements and all(map(_is_default, statements)):
-        return ""
-    keys = key_names(key for statement in statements for key in _condition_keys(statement))
-    return f"{subject} has no effect, because Trizone does not evaluate key policies" + (keys and f"; it uses {keys}")
-
-
-def _is_default(statement: Json) -> bool:
-    """Whether a statement is equivalent to the default policy's only statement."""
-    account = ({"AWS": own_account()}, {"AWS": root_arn()}, {"AWS": [root_arn()]})
-    is_everything = statement.get("Action") in ("kms:*", ["kms:*"]) and not statement.get("Condition")
-    return is_everything and statement.get("Effect") == "Allow" and statement.get("Principal") in account
-
-
-def _condition_keys(statement: Json) -> Iterator[str]:
-    conditions = statement.get("Condition")
-    for keys in conditions.values() if isinstance(conditions, dict) else ():
-        yield from keys if isinstance(keys, dict) else ()
+def _refuse_restrictions(policy: str) -> None:
+    if actions := restricted_actions(checked_policy(policy), root_arn()):
+        raise errors.unsupported(
+            f"Trizone cannot enforce this key policy, which restricts {min(actions)}. A key policy must allow kms:* "
+            f"to {root_arn()} without a condition, and have no Deny. Restrict the key with identity policies instead"
+        )
 
 
 def labels_of(key: Key, aliases: Iterable[str]) -> Context:
@@ -102,6 +99,8 @@ class _Needs:
         self.found: list[Need] = []
         # The error from a failed key lookup. It is shown only to a caller that would have been allowed to use the key.
         self.unresolved: KmsRefused | None = None
+        # Why a stored key policy forbids the request.
+        self.restricted: str | None = None
         self._store = store
         self._region = region
         self._uses_aliases = uses_aliases
@@ -152,6 +151,8 @@ class _Needs:
             self.unresolved = self.unresolved or error
             self._add(action, names.key_arn(self._region, reference.rpartition("key/")[2]), keys)
             return ""
+        if f"kms:{action}" in restricted_actions(key.policy, root_arn()):
+            self.restricted = restriction_message(key.arn, f"kms:{action}")
         aliases = (
             [self._store.managed_alias(key.region), *await self._store.stored_aliases()] if self._uses_aliases else []
         )

@@ -179,11 +179,10 @@ def test_resource_policy_that_denies_reads_prevents_adding_a_global_table_replic
         mallory.update_table(TableName="guarded", ReplicaUpdates=[{"Create": {"RegionName": "us-west-2"}}])
 
 
-def test_kms_key_policy_is_not_enforced(cluster: LocalCluster) -> None:
+def test_kms_key_policy_with_a_deny_is_refused(cluster: LocalCluster) -> None:
     policy = json.dumps({"Statement": [{"Effect": "Deny", "Principal": "*", "Action": "kms:*", "Resource": "*"}]})
-    kms, tags = cluster.client("kms", retries=True), [{"TagKey": "for", "TagValue": "all"}]
-    arn = kms.create_key(Policy=policy, Tags=tags)["KeyMetadata"]["Arn"]
-    assert cluster.client("kms", user="mallory").encrypt(KeyId=arn, Plaintext=b"a")["KeyId"] == arn
+    with refused("UnsupportedOperationException", "cannot enforce this key policy"):
+        cluster.client("kms", retries=True).create_key(Policy=policy)
 
 
 def test_caller_without_kms_permission_cannot_decrypt_or_use_an_encrypted_table(
@@ -223,10 +222,12 @@ def test_status_warns_of_policies_that_do_not_work_as_written(cluster: LocalClus
     condition = {"StringEquals": {"aws:SourceVpc": "vpc-1"}}
     statement = {"Effect": "Deny", "Principal": "*", "Action": "*", "Resource": "*", "Condition": condition}
     root.put_resource_policy(ResourceArn=f"{TABLES}/public", Policy=json.dumps({"Statement": statement}))
-    cluster.client("kms", retries=True).create_key(Policy=json.dumps({"Statement": statement}))
+    grants = [{"Effect": "Allow", "Principal": "*", "Action": action, "Resource": "*"} for action in ("*", "kms:Sign")]
+    cluster.client("kms", retries=True).create_key(Policy=json.dumps({"Statement": grants}))
     warnings = access_warnings(cluster.settings, cluster.settings.routers, ClusterFolder(cluster.data).cluster_id())
-    of_key, of_table = (warning for warning in warnings if warning.endswith("aws:SourceVpc"))
-    assert ("KMS key" in of_key, "table/public" in of_table) == (True, True)
+    (of_table,) = (warning for warning in warnings if warning.endswith("aws:SourceVpc"))
+    assert "table/public" in of_table
+    assert any("KMS key" in warning for warning in warnings)
 
 
 def test_lambda_function_runs_with_the_permissions_of_its_role(

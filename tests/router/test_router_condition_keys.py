@@ -17,7 +17,7 @@ from refusals import refused
 from signed_peer import ACCESS, ALICE, FORM, GET_ITEM, SignedPeer, signed
 from structlog.testing import capture_logs
 
-from access.callers import Caller
+from access.callers import ROOT, Caller
 from access.keys import NAMES
 from access.policy import Policy, parse_policy
 from access.sessions import role_credentials
@@ -36,6 +36,7 @@ from services.kms import permissions
 from services.kms.key_requests import default_policy
 from services.kms.keys import Key
 from services.kms.labels import AGE_S_MAX, LabelFollower
+from services.kms.port import KmsRefused
 from services.kms.store import Alias
 from services.triggers.permissions import needs_of as lambda_needs
 from topology.base.job_kinds import KMS_ALIAS, KMS_KEY
@@ -244,9 +245,9 @@ def with_policy(statement: Json) -> str:
 def test_policy_can_deny_table_access_by_kms_key_alias_or_tag(bench, cluster, peer, condition: Json) -> None:
     change_table(bench, key_arn=KEY.arn)
     follower, caller = LabelFollower(cluster, peer.access), user(allow(), deny("kms:*", **condition))
-    assert not auth_error(bench, user(allow(), deny("dynamodb:*", **condition)), "GetItem", GET)
     asyncio.run(follower.refresh())
-    assert cluster.jobs.queries == 0
+    assert not auth_error(bench, user(allow(), deny("dynamodb:*", **condition)), "GetItem", GET)
+    assert cluster.jobs.queries == 1
     assert "being loaded" in auth_error(bench, caller, "GetItem", GET)
     asyncio.run(follower.refresh())
     assert "explicit deny" in auth_error(bench, caller, "GetItem", GET)
@@ -301,7 +302,7 @@ def test_unsupported_condition_key_logs_a_warning_when_a_policy_file_is_loaded(p
     assert peer.access.warnings == []
 
 
-def test_submitting_a_policy_with_an_unsupported_condition_key_logs_a_warning(bench, cluster, peer) -> None:
+def test_submitting_a_policy_with_an_unsupported_condition_key_logs_a_warning(bench, peer) -> None:
     policy = stored_policy(IN_A_VPC)["Policy"]
     with capture_logs() as entries:
         assert not auth_error(bench, user(allow()), "PutResourcePolicy", {"ResourceArn": THINGS, "Policy": policy})
@@ -310,22 +311,76 @@ def test_submitting_a_policy_with_an_unsupported_condition_key_logs_a_warning(be
         for statement in (IN_A_VPC, allow()) * 2:
             form = urlencode(ASSUME | {"Policy": json.dumps(document(statement))}).encode()
             assert peer.round_trip(signed(ALICE, form, FORM, "sts"))[0] == 200
-        created = {"KeyMetadata": {"KeyId": KEY.id}}
-        asyncio.run(permissions.apply_change(cluster, user(), "CreateKey", {"Policy": policy}, created))
-    assert [warning.split()[-1] for warning in logged(entries)] == ["aws:SourceVpc"] * 4
+    assert [warning.split()[-1] for warning in logged(entries)] == ["aws:SourceVpc"] * 3
     assert peer.gate.warnings.current() + bench.authorizer.warnings.current() == logged(entries)[2:]
 
-    default = {"KeyId": KEY.arn, "Policy": default_policy()}
-    asyncio.run(permissions.apply_change(cluster, user(), "PutKeyPolicy", default, {}))
-    assert bench.authorizer.warnings.current() == []
     change_table(bench, ResourcePolicy=stored_policy(IN_A_VPC))
     (warning,) = resource_policy_warnings(bench.copy)
     assert (warning.split()[4], warning.split()[-1]) == (THINGS, "aws:SourceVpc")
 
 
-@pytest.mark.parametrize("statement", [[7], {"Condition": 7}, {"Condition": {"Null": 7}}, {"Principal": {"AWS": {}}}])
-def test_malformed_kms_key_policy_produces_a_warning_not_an_error(statement: object) -> None:
-    assert "has no effect" in permissions.key_policy_warning("it", json.dumps({"Statement": statement}))
+FOR_THE_ACCOUNT = json.loads(default_policy())["Statement"][0]
+FOR_ALICE = FOR_THE_ACCOUNT | {"Principal": {"AWS": "arn:aws:iam::000000000000:user/alice"}}
+NO_DECRYPT = FOR_ALICE | {"Effect": "Deny", "Action": "kms:Decrypt"}
+
+
+def key_policy(*statements: object) -> str:
+    return json.dumps({"Statement": statements})
+
+
+@pytest.mark.parametrize("operation", ["CreateKey", "PutKeyPolicy"])
+@pytest.mark.parametrize(
+    "statements",
+    [
+        (FOR_THE_ACCOUNT, NO_DECRYPT),
+        (FOR_THE_ACCOUNT, NO_DECRYPT | {"Condition": {"Bool": {"aws:SecureTransport": "false"}}}),
+        (FOR_THE_ACCOUNT, NO_DECRYPT | {"Effect": "deny"}),
+        (FOR_THE_ACCOUNT, 7),
+        (FOR_ALICE,),
+        (FOR_THE_ACCOUNT | {"Action": "kms:Describe*"},),
+        (FOR_THE_ACCOUNT | {"Resource": "arn:aws:kms:*:*:key/other"},),
+        (FOR_THE_ACCOUNT | {"Principal": {"AWS": "111111111111"}},),
+        (FOR_THE_ACCOUNT | {"Condition": {"StringEquals": {"kms:ViaService": "s3.amazonaws.com"}}},),
+    ],
+)
+def test_key_policy_that_restricts_access_is_refused(cluster, operation: str, statements: tuple[object]) -> None:
+    with pytest.raises(KmsRefused, match="cannot enforce this key policy"):
+        authorize_kms(cluster, user(allow()), operation, KeyId=KEY.id, Policy=key_policy(*statements))
+
+
+def test_key_policy_that_only_adds_grants_is_accepted_with_a_warning(bench, cluster) -> None:
+    conditional = FOR_ALICE | {"Condition": {"StringEquals": {"kms:GranteePrincipal": "a"}}}
+    for policy, warnings in ((key_policy(FOR_THE_ACCOUNT, FOR_ALICE, conditional), 1), (default_policy(), 0)):
+        request = {"KeyId": KEY.id, "Policy": policy}
+        authorize_kms(cluster, user(allow()), "PutKeyPolicy", **request)
+        asyncio.run(permissions.apply_change(cluster, user(), "PutKeyPolicy", request, {}))
+        assert len(bench.authorizer.warnings.current()) == warnings
+
+
+def test_stored_key_policy_denies_the_actions_that_it_restricts_until_it_is_replaced(bench, cluster, peer) -> None:
+    change_table(bench, key_arn=KEY.arn)
+    stored, caller = cluster.jobs.jobs[0].spec, user(allow())
+    stored["policy"] = key_policy(FOR_THE_ACCOUNT, NO_DECRYPT)
+    authorize_kms(cluster, caller, "Encrypt", KeyId="alias/main")
+    with pytest.raises(KmsRefused, match="restricts kms:Decrypt"):
+        authorize_kms(cluster, caller, "Decrypt", KeyId="alias/main")
+    follower = LabelFollower(cluster, peer.access)
+    assert "being loaded" in auth_error(bench, caller, "GetItem", GET)
+    asyncio.run(follower.refresh())
+    assert "restricts kms:Decrypt" in auth_error(bench, caller, "GetItem", GET)
+    assert KEY.arn in bench.authorizer.warnings.current()[0]
+    stored["policy"] = default_policy()
+    asyncio.run(follower.refresh())
+    assert (auth_error(bench, caller, "GetItem", GET), bench.authorizer.warnings.current()) == ("", [])
+
+
+def test_only_root_can_replace_a_stored_key_policy_that_denies_everything(cluster) -> None:
+    cluster.jobs.jobs[0].spec["policy"] = key_policy(NO_DECRYPT | {"Action": "kms:*"})
+    request, caller = {"KeyId": KEY.id, "Policy": default_policy()}, user(allow())
+    with pytest.raises(KmsRefused, match="restricts kms:PutKeyPolicy"):
+        authorize_kms(cluster, caller, "PutKeyPolicy", **request)
+    root = replace(caller, principal=ROOT)
+    authorize_kms(cluster, root, "PutKeyPolicy", **request)
 
 
 def test_oldest_policy_warning_is_dropped_when_the_list_is_full() -> None:
