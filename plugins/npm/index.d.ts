@@ -25,6 +25,8 @@ export interface Options {
   connectEndpoints?: string | string[];
   /** Whether tables are deleted before each test (the default), or only before each file. */
   reset?: "test" | "file";
+  /** Hosts to which `trizone explore` may send the tests' messages again, or "*" for all. */
+  allowHosts?: string[];
 }
 
 /** In force until it is healed or disposed of, or the test ends. */

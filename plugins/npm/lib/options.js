@@ -14,6 +14,8 @@ const isTexts = (value) => isText(value) || (Array.isArray(value) && value.every
 /** @param {unknown} value */
 const isRegion = (value) => typeof value === "string" && /^[a-z\d]([a-z\d-]{0,61}[a-z\d])?$/i.test(value);
 /** @param {unknown} value */
+const isHost = (value) => typeof value === "string" && /^[\w.*:-]+$/.test(value);
+/** @param {unknown} value */
 const isParameters = (value) =>
   Object.prototype.toString.call(value) === "[object Object]" &&
   Object.values(Object(value)).every((one) => typeof one === "string");
@@ -32,6 +34,7 @@ const RULES = {
   config: ["a path", isText],
   connect: ["a URL", isText],
   connectEndpoints: ["a URL or a list of URLs", isTexts],
+  allowHosts: ["a list of host names, not URLs", (v) => Array.isArray(v) && v.every(isHost)],
   reset: ['"test" or "file"', (v) => v === "test" || v === "file"],
 };
 
@@ -66,6 +69,8 @@ function settingsOf(options, root, env) {
   if (endpoints && !connect) {
     throw new TrizoneError("connectEndpoints and TRIZONE_CONNECT_ENDPOINTS need connect or TRIZONE_CONNECT");
   }
+  // Only the processes of an exploration have this function.
+  Reflect.get(process, Symbol.for("trizone-test/allow"))?.(options.allowHosts ?? [], connect);
   const region = options.region ?? options.regions?.[0] ?? (env.AWS_REGION || env.AWS_DEFAULT_REGION || undefined);
   // A cluster loads its seed into its first region.
   const regions = options.regions && [region, ...options.regions.filter((name) => name !== region)];

@@ -64,6 +64,7 @@ def add_options(parser: pytest.Parser, pytest_version: tuple[int | str, ...]) ->
     parser.addini("trizone_connect_endpoints", "URLs of that cluster's routers, if its ports are mapped", type="args")
     parser.addini("trizone_repeats", "let an exploration repeat calls (default: true)", type="bool", default=True)
     parser.addini("trizone_watching", "let an exploration watch responses (default: true)", type="bool", default=True)
+    parser.addini("trizone_allow_hosts", "hosts to which an exploration may send messages again", type="args")
     parser.addini("trizone_accepted", "file with the findings that do not fail a run (default: trizone-accepted.txt)")
 
 
