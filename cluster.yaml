@@ -156,6 +156,7 @@ security:
   # root_key_file: ~/.config/trizone/root.key # outside the data directory; created when it is first needed
   # access_file: access.yaml        # users, roles, keys and policies; if set, signatures and policies are checked
   # certificates: certificates      # directory written by `trizone certs`; if set, every port uses TLS
+  # allowed_origins: [https://app.example.com] # web pages that may send requests, besides those on localhost
 
 # Listeners for private networks, each with its own client certificates and policy (docs/operations/private_links.md).
 private_links:

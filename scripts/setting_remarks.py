@@ -119,7 +119,8 @@ REMARKS: Mapping[str, str] = MappingProxyType(
         "functions.root": "Root directory for imports, relative to this file.",
         "functions.python": "Python interpreter, as a path relative to this file or a name on `PATH`. If empty, the "
         "server's.",
-        "functions.env": "Environment variables to set in addition to the router's.",
+        "functions.env": "Environment variables to set in addition to the router's, whose AWS credentials are not "
+        "inherited.",
         "failure_destinations.name": "Last part of the queue, topic or bucket ARN that an event source mapping "
         "specifies.",
         "failure_destinations.target": "Directory (relative to this file), or a URL that accepts POST requests.",
@@ -173,6 +174,8 @@ REMARKS: Mapping[str, str] = MappingProxyType(
         "credentials. It has no effect without `security.access_file`.",
         "security.access_file": "[File](../aws/policies.md) with the users, roles, access keys and policies. If it is "
         "set, routers check signatures and enforce policies. `trizone up --secure` sets it.",
+        "security.allowed_origins": "[Web pages](../operations/security.md#web-pages) that may send requests, besides "
+        "those on this machine, such as `https://example.com`, `*.example.com` or `*`.",
         "security.certificates": "Directory with the certificates that `trizone certs` creates. If it is set, every "
         "port uses TLS. `trizone up --secure` sets it. Turning TLS on or off requires stopping the whole cluster.",
         "private_links.name": "Name of the link in metrics, and the value of `aws:SourceVpce` for its requests.",

@@ -126,6 +126,7 @@ class PortBuilder:
             shared_region=settings.shared_region,
             rejects_ping=settings.dynamodb_local.reject_ping,
             keeps_heads=self.request_log is not None,
+            allowed_origins=settings.security.origins,
         )
         rpc = RpcServer(
             operations=operations,

@@ -130,7 +130,8 @@ async def _start(
     capacity = CapacityCollector(lambda: core.copy.tables)
     cluster.part(Recorder).listeners.append(capacity.add)
     registry.register(capacity)
-    stack.push_async_callback(asyncio.to_thread, serve_metrics(registry, own.bind_host, own.metrics_port, certificates))
+    stop_metrics = serve_metrics(registry, own.bind_host, own.metrics_port, certificates, settings.security.origins)
+    stack.push_async_callback(asyncio.to_thread, stop_metrics)
 
     core.dispatcher.start()
     stack.callback(core.dispatcher.close)

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from prometheus_client import CollectorRegistry, make_wsgi_app
 
+from runtime import origins
 from runtime.listening import bind_each
 from runtime.wsgi import Application, ThreadedServer, requiring_role
 from wire.tls import Certificates
@@ -37,11 +38,22 @@ def _with_readiness(application: Application, check: ReadinessCheck) -> Applicat
     return serve
 
 
+def _requiring_origin(application: Application, allowed: tuple[str, ...]) -> Application:
+    def serve(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
+        if (reason := origins.refusal(environ.get("HTTP_ORIGIN"), allowed)) is None:
+            return application(environ, start_response)
+        start_response("403 Forbidden", [("Content-Type", "text/plain")])
+        return [f"{reason}\n".encode()]
+
+    return serve
+
+
 def serve_metrics(
     registry: CollectorRegistry,
     host: str,
     port: int,
     certificates: Certificates | None,
+    allowed_origins: tuple[str, ...],
     readiness: ReadinessCheck | None = None,
 ) -> Callable[[], None]:
     """Start serving, and return a function that stops it. Raises OSError if the port is taken."""
@@ -49,6 +61,7 @@ def serve_metrics(
     application: Application = make_wsgi_app(registry)
     if readiness is not None:
         application = _with_readiness(application, readiness)
+    application = _requiring_origin(application, allowed_origins)
     tls = certificates.server("http/1.1", "required") if certificates is not None else None
     if tls is not None:
         application = requiring_role(application)

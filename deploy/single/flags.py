@@ -14,6 +14,7 @@ from typing import Final, Literal
 
 from local.base.errors import EXIT_USAGE, CommandError
 from local.start.options import StartOptions, joined_regions
+from runtime import origins
 from runtime.spelling import did_you_mean
 
 # This variable holds additional arguments. CI service containers need it because they cannot be given a command.
@@ -39,6 +40,7 @@ _EFFECTIVE: Final = (
     _Flag("-dbPath", "DIR", "Keep the data in DIR/trizone, and sync every write to disk."),
     _Flag("-sharedDb", "", "Let all regions see the same tables."),
     _Flag("-port", "PORT", "Serve clients on this port (default: 8000)."),
+    _Flag("-cors", "A,B", "Let web pages from these origins send requests, besides local ones. * allows all."),
     _Flag(
         "--control-port",
         "PORT",
@@ -62,7 +64,6 @@ _EFFECTIVE: Final = (
     _Flag("-help", "", "Print this text."),
 )
 _WITHOUT_EFFECT: Final = (
-    _Flag("-cors", "ORIGINS", "Trizone allows every origin"),
     _Flag("-delayTransientStatuses", "", "tables and indexes keep a transient status for as long as the work takes"),
     _Flag("-disableTelemetry", "", "Trizone sends no telemetry"),
     _Flag("-optimizeDbBeforeStartup", "", "Trizone compacts its data in the background"),
@@ -80,6 +81,7 @@ class Launch:
     options: StartOptions
     db_path: Path | None
     shared_db: bool
+    allowed_origins: tuple[str, ...]
     control_port: int | None
     notes: tuple[str, ...]
 
@@ -126,6 +128,7 @@ def parse(arguments: Sequence[str], variable: str = "") -> Launch:
         options=options,
         db_path=Path(given["-dbPath"]) if "-dbPath" in given else None,
         shared_db="-sharedDb" in given,
+        allowed_origins=_origins(given.get("-cors", "")),
         control_port=_number("--control-port", given.get("--control-port"), _PORT_MAX),
         notes=tuple(f"{name} has no effect: {reasons[name]}" for name in given if name in reasons),
     )
@@ -172,6 +175,13 @@ def _rate(name: str, given: dict[str, str]) -> float | None:
     if (text := given.get(name)) is not None and not re.fullmatch(r"0|0?\.[0-9]+|1(\.0*)?", text):
         raise _refusal(f"{name} must be a number from 0 to 1, not {text!r}")
     return None if text is None else float(text)
+
+
+def _origins(text: str) -> tuple[str, ...]:
+    found = tuple(text.replace(",", " ").split())
+    if not all(map(origins.is_pattern, found)):
+        raise _refusal(f"-cors must be * or origins such as https://example.com, separated by commas, not {text!r}")
+    return found
 
 
 def _durability(text: str | None) -> Literal["sync", "os"] | None:

@@ -18,7 +18,14 @@ import yaml
 
 from deploy.single.flags import CONTROL_PORT, Launch
 from deploy.single.health import ready_file
-from deploy.single.settings import default_control_port, like_dynamodb_local, opened, with_file_values, with_root_key
+from deploy.single.settings import (
+    default_control_port,
+    like_dynamodb_local,
+    opened,
+    with_file_values,
+    with_origins,
+    with_root_key,
+)
 from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import DATA_VARIABLE, TRIZONE
 from local.base.processes import ProcessTable, send, wait_for_all
@@ -53,6 +60,7 @@ def serve(launch: Launch, link: Path, say: Echo) -> None:
     ready = Path(ready_file(str(link)))
     ready.unlink(missing_ok=True)
     settings = like_dynamodb_local(read_settings(launch.options.config or SHIPPED_CONFIG), shared_db=launch.shared_db)
+    settings = with_origins(settings, launch.allowed_origins)
     first = settings.routers[0]
     first = first.model_copy(update={"http_port": launch.options.http_port or first.http_port})
     with ExitStack() as stack:
@@ -179,7 +187,7 @@ def _describe(clusters: dict[str, ClusterSettings], launch: Launch, say: Echo) -
         "DbPath": launch.db_path or "null",
         "SharedDb": "true" if settings.shared_region else "false",
         "shouldDelayTransientStatuses": "false",
-        "CorsParams": "*",
+        "CorsParams": ",".join(("*.localhost", "localhost", *settings.security.origins)),
     }
     for name, value in configuration.items():
         say(f"{name}:\t{value}")

@@ -24,6 +24,12 @@ def like_dynamodb_local(settings: ClusterSettings, *, shared_db: bool) -> Cluste
     return settings.model_copy(update={"dynamodb_local": DynamoDbLocalSettings(**{"reject_ping": True, **given})})
 
 
+def with_origins(settings: ClusterSettings, origins: tuple[str, ...]) -> ClusterSettings:
+    """Replace `security.allowed_origins` with the value of -cors, if it was passed."""
+    security = settings.security.model_copy(update={"allowed_origins": origins or settings.security.allowed_origins})
+    return settings.model_copy(update={"security": security})
+
+
 def with_file_values(options: StartOptions, settings: ClusterSettings) -> StartOptions:
     """Fill in any unset partition count, durability and account in `options` from the user's settings file."""
     if options.config is None:

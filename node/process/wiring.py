@@ -325,7 +325,12 @@ class NodeProcess:
         self.registry.register(StoreCollector(self.store))
         ProcessCollector(registry=self.registry)
         stop_metrics = serve_metrics(
-            self.registry, node.bind_host, node.metrics_port, certificates, self._readiness.reasons
+            self.registry,
+            node.bind_host,
+            node.metrics_port,
+            certificates,
+            settings.security.origins,
+            self._readiness.reasons,
         )
         self.host.directory.on_changed = self._follow_directory
         self._follow_directory()

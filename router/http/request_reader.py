@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, NoReturn
 import httptools
 
 from access.signing import normalized_path
+from dynamo.errors import DynamoError
 from router import limits
 from router.http import headers, http2, refusals
 from router.http.authorization import parse_scope
@@ -157,6 +158,10 @@ class RequestReader:
             # A signature covers the normalized path, so that is the one to route by.
             path, mark, query = target.partition("?")
             self.path = f"{normalized_path(path)}{mark}{query}".encode("latin-1")
+        if headers.ORIGIN in head and (reason := self._server.origin_refusal(head[headers.ORIGIN])) is not None:
+            # Without CORS headers, the page cannot read the response either.
+            del head[headers.ORIGIN]
+            self._stop(403, error_body(DynamoError("AccessDeniedException", reason)))
         current = self.current = exchange_for(self._connection, head)
         current.target = head.get(headers.TARGET, b"")
         if self._server.keeps_heads:

@@ -7,6 +7,7 @@ callback per event loop turn flushes all responses.
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import deque
 from collections.abc import Callable
 from functools import partial
@@ -29,7 +30,7 @@ from router.http.protocol import HttpConnection
 from router.http.responses import TEXT_TYPE, XML_TYPE, ResponseWriter
 from router.operations.call import Call
 from router.operations.registry import CORE_OPERATIONS
-from runtime import compiled
+from runtime import compiled, origins
 from runtime.clock import Clock
 from runtime.compression import TooLarge
 from runtime.logs import get_logger
@@ -39,6 +40,7 @@ from wire.router_health import HEALTH_PATH, NO_CATALOG, STOPPING, RouterHealth
 
 log = get_logger()
 
+_ORIGIN_LOG_INTERVAL_S: Final = 10.0
 # The operations that a single node serves.
 _TRACED_METRICS: Final = frozenset(
     CORE_OPERATIONS.metric_names.index(name) for name in ("GetItem", "PutItem", "UpdateItem", "DeleteItem", "Query")
@@ -73,6 +75,7 @@ class HttpServer:
     - `gate` checks signatures. Without one, every request is accepted. `rate_limit` is set for a private link.
     - `shared_region` and `rejects_ping` come from the `dynamodb_local` section of the settings.
     - `keeps_heads` makes exchanges keep their header lines for the request log.
+    - `allowed_origins` are the web pages that may send requests, besides those on this machine.
     """
 
     def __init__(
@@ -98,7 +101,10 @@ class HttpServer:
         shared_region: str = "",
         rejects_ping: bool = False,
         keeps_heads: bool = False,
+        allowed_origins: tuple[str, ...] = (),
     ) -> None:
+        self._allowed_origins = allowed_origins
+        self._origin_logged_at_s = -math.inf
         self.keeps_heads = keeps_heads
         self.shared_region = shared_region
         self._rejects_ping = rejects_ping
@@ -145,6 +151,14 @@ class HttpServer:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._drained: asyncio.Event | None = None
         self._draining = self._shedding = False
+
+    def origin_refusal(self, origin: bytes) -> str | None:
+        """Return why a web page's request is refused, if it is. Also log it, because browsers hide the response."""
+        reason = origins.refusal(origin.decode("latin-1"), self._allowed_origins)
+        if reason is not None and self.now_s >= self._origin_logged_at_s + _ORIGIN_LOG_INTERVAL_S:
+            self._origin_logged_at_s = self.now_s
+            log.warning("origin_refused", reason=reason)
+        return reason
 
     # --- lifecycle -------------------------------------------------------------------------------------------------
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 log = get_logger()
 
-# Any web page may read the responses, as with DynamoDB. Access is controlled by signatures, not by origins.
+# As with DynamoDB. A page that is not allowed has been refused before (router.http.request_reader).
 _ORIGIN_LINES: Final = b"Access-Control-Allow-Origin: *\r\nAccess-Control-Expose-Headers: x-amzn-RequestId, Date\r\n"
 _PREFLIGHT_LINES: Final = (
     b"Access-Control-Allow-Methods: %b\r\nAccess-Control-Allow-Headers: %b\r\nAccess-Control-Max-Age: 172800\r\n"

@@ -15,6 +15,7 @@ from typing import Any, Protocol
 import orjson
 
 from access.callers import Caller
+from runtime import origins
 from runtime.clock import SystemClock
 from runtime.wsgi import UnreadableBody, read_body
 from server.admin import guard, limits, routes
@@ -71,6 +72,7 @@ class Console(Protocol):
     cluster_id: str
     own_region: str
     host_names: frozenset[str]
+    allowed_origins: tuple[str, ...]
     sign_in: SignIn
     rights: Rights
     dax: DaxBridge
@@ -154,6 +156,10 @@ class Application:
 
     def __call__(self, environ: Environ, start_response: StartResponse) -> Iterable[bytes]:
         try:
+            # The API has a stricter rule, which no setting relaxes.
+            is_other_page = not (environ["PATH_INFO"].startswith("/api/") or guard.is_own_page(environ))
+            if is_other_page and (reason := origins.refusal(environ.get("HTTP_ORIGIN"), self._console.allowed_origins)):
+                raise Refusal(HTTPStatus.FORBIDDEN, reason)
             if environ["PATH_INFO"].rstrip("/") == routes.METRICS:
                 _, caller = self._authorize(environ, routes.METRICS, b"")
                 sees_tables = self._console.rights.sees_table_metrics(caller)

@@ -117,6 +117,7 @@ class RouterConsole:
         self.token = secrets.token_urlsafe(24)
         own = settings.router(identity.router_id)
         self.host_names = frozenset({own.http_host, own.bind_host})
+        self.allowed_origins = settings.security.origins
         self._counts = core.counts
         self.certificates = certificates_of(settings, ROUTER, identity.router_id)
         credentials = RouterCredentials(self.certificates, self._router_headers)

@@ -10,6 +10,7 @@ from refusals import refusal, refused
 
 from deploy.single.flags import parse, usage
 from deploy.single.settings import default_control_port, like_dynamodb_local, opened, with_file_values
+from local.base.errors import CommandError
 from local.data_dir.folder import SHIPPED_CONFIG, read_settings
 from local.settings.region_layout import connected
 from local.settings.resolve import with_ports
@@ -42,10 +43,16 @@ def test_common_dynamodb_local_command_lines_are_supported(command, db_path, sha
 
 
 def test_each_ignored_dynamodb_local_flag_is_reported_once() -> None:
-    flags = ["-Xmx1G", "-cors", "-delayTransientStatuses", "-disableTelemetry", "-optimizeDbBeforeStartup"]
-    launch = parse(shlex.split(f"-Xmx1G {JAR} -cors '*' {' '.join(flags[2:])} -disableTelemetry -sharedDb"))
+    flags = ["-Xmx1G", "-delayTransientStatuses", "-disableTelemetry", "-optimizeDbBeforeStartup"]
+    launch = parse(shlex.split(f"-Xmx1G {JAR} -cors '*' {' '.join(flags[1:])} -disableTelemetry -sharedDb"))
     assert [note.partition(" has no effect: ")[0] for note in launch.notes] == flags
     assert all(flag in usage() for flag in flags[1:])
+
+
+def test_cors_lists_the_allowed_origins_and_refuses_other_text() -> None:
+    assert parse(["-cors", "https://a.example, b.example"]).allowed_origins == ("https://a.example", "b.example")
+    with pytest.raises(CommandError, match="-cors must be"):
+        parse(["-cors", "https://a.example/login"])
 
 
 def test_command_line_flags_are_merged_with_environment_flags_and_take_precedence() -> None:

@@ -107,7 +107,9 @@ def test_tables_survive_a_kill_with_db_path_and_shared_db_flags(tmp_path: Path, 
 
 @pytest.mark.cluster
 def test_in_memory_mode_starts_with_the_seed_tables_and_deletes_all_data_on_exit(tmp_path: Path, port: int) -> None:
-    with started(tmp_path, port, f"--control-port={port + 3}", "--write-error-rate", "1") as process:
+    with started(
+        tmp_path, port, f"--control-port={port + 3}", "--write-error-rate", "1", "-cors", "a.example"
+    ) as process:
         read_until(process, "router r1 is serving")
         wait_until(lambda: is_open(port), timeout_s=60, what="the port to open")
         assert is_open(port + 3)
@@ -121,6 +123,7 @@ def test_in_memory_mode_starts_with_the_seed_tables_and_deletes_all_data_on_exit
         process.terminate()
         logged = read_until(process, "CorsParams:\t*")
         assert logged.startswith(f"Port:\t{port}\nInMemory:\ttrue\nDbPath:\tnull\nSharedDb:\tfalse\n")
+        assert logged.endswith("localhost,a.example\n")
         assert process.wait(60) == 0
     assert not folder.path.exists()
 

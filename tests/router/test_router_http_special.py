@@ -226,13 +226,13 @@ def test_cors_preflight_allows_the_requested_method_and_headers(peer: Peer) -> N
 @pytest.mark.parametrize(
     ("request_bytes", "status"),
     [
-        (post(b"{}", "Origin: null"), 200),
-        (post(b"", "Origin: null", target="error"), 400),
-        (post(b"", "Origin: null", target="boom"), 500),
-        (post(b"x" * (BODY_MAX + 1), "Origin: null"), 413),
-        (post(b"x", "Origin: null", "Content-Encoding: br"), 415),
-        (b"POST /other HTTP/1.1\r\nHost: x\r\nOrigin: null\r\nContent-Length: 0\r\n\r\n", 404),
-        (b"GET / HTTP/1.1\r\nHost: x\r\nOrigin: null\r\n\r\n", 200),
+        (post(b"{}", "Origin: app://."), 200),
+        (post(b"", "Origin: app://.", target="error"), 400),
+        (post(b"", "Origin: app://.", target="boom"), 500),
+        (post(b"x" * (BODY_MAX + 1), "Origin: app://."), 413),
+        (post(b"x", "Origin: app://.", "Content-Encoding: br"), 415),
+        (b"POST /other HTTP/1.1\r\nHost: x\r\nOrigin: app://.\r\nContent-Length: 0\r\n\r\n", 404),
+        (b"GET / HTTP/1.1\r\nHost: x\r\nOrigin: app://.\r\n\r\n", 200),
     ],
 )
 def test_every_response_to_a_request_with_an_origin_has_cors_headers(
@@ -243,8 +243,25 @@ def test_every_response_to_a_request_with_an_origin_has_cors_headers(
     assert (received_status, headers["access-control-allow-origin"]) == (status, "*")
 
 
+@pytest.mark.parametrize(
+    "request_bytes",
+    [
+        post(b"{}", "Origin: https://news.example"),
+        post(b"{}", "Origin: null", "Content-Type: text/plain"),
+        PREFLIGHT.replace(b"localhost", b"news.example"),
+    ],
+    ids=["request", "sandboxed form", "preflight"],
+)
+def test_page_of_another_site_is_refused_and_cannot_read_the_response(peer: Peer, request_bytes: bytes) -> None:
+    peer.send(request_bytes + post(b"next"))
+    ((status, headers, body),) = peer.responses()
+    assert (status, peer.handler.calls) == (403, [])
+    assert b"security.allowed_origins" in body
+    assert not [name for name in headers if name.startswith("access-control")]
+
+
 def test_request_without_an_origin_gets_no_cors_headers(peer: Peer) -> None:
-    peer.send(post(b"page", "Origin: null") + post(b"program"))
+    peer.send(post(b"page", "Origin: app://.") + post(b"program"))
     page, program = peer.responses()
     assert "access-control-allow-origin" in page[1]
     assert not [name for name in program[1] if name.startswith("access-control")]

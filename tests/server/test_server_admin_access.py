@@ -100,6 +100,7 @@ class StubConsole:
     """Every report is empty, and a DynamoDB call returns its principal."""
 
     token, cluster_id, own_region, host_names = "token", "cluster", "us-east-1", frozenset[str]()
+    allowed_origins = ()
 
     def __init__(self, sign_in: SignIn, rights: Rights) -> None:
         self.sign_in, self.rights, self.dax, self.resets = sign_in, rights, self, self

@@ -9,6 +9,7 @@ from typing import Annotated, Final, Literal
 
 from pydantic import Field, StringConstraints
 
+from runtime.origins import ANY, is_pattern
 from topology.settings.functions import Credential, Endpoint, is_path, must_be
 from topology.settings.values import ExtendedSection, Section
 
@@ -31,8 +32,15 @@ class SecuritySettings(ExtendedSection):
     access_file: _OptionalPath = ""
     # The directory that `trizone certs` writes. If it is set, every port uses TLS.
     certificates: _OptionalPath = ""
+    # The web pages that may call the cluster, besides those on this machine.
+    allowed_origins: tuple[Annotated[str, must_be(is_pattern, "an origin such as https://example.com")], ...] = ()
 
-    newer_keys = ("access_file", "certificates")
+    newer_keys = ("access_file", "certificates", "allowed_origins")
+
+    @property
+    def origins(self) -> tuple[str, ...]:
+        """The origins in effect. With an access file, the default is all, because requests need a signature."""
+        return self.allowed_origins or ((ANY,) if self.access_file else ())
 
 
 class PrivateLink(Section):
