@@ -1,6 +1,7 @@
 """Starts, identifies, signals and waits for operating system processes.
 
-Invariant: a process is signaled only if both its pid and its start time match, so a recycled pid is never killed.
+Invariant: a process is signaled only if it is the one that was recorded, and for the directory that it was recorded in.
+So a recycled pid is never killed, and the pid files in a copy of a directory refer to nothing.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass, field
 from io import FileIO
 from pathlib import Path
 from typing import Any
@@ -24,14 +25,15 @@ from local.base.errors import CommandError
 from runtime.clock import SystemClock
 from runtime.files import write_atomically
 from runtime.system.lifeline import TiedProcess
-from runtime.system.processes import exit_descriptor, start_time, usable_cpus
+from runtime.system.processes import exit_descriptor, identity_of, usable_cpus
 
-# psutil computes start times from the boot time, which may shift by a second when the clock is corrected.
+# For a record without an identity. Correcting the wall clock shifts start times.
 START_TIME_TOLERANCE_S = 2.0
 # Only one rotated log is kept, so that a crash loop cannot fill the disk.
 LOG_BYTES_MAX = 64 * 1024 * 1024
 # The polling interval on systems where no file descriptor reports the exit of a process.
 POLL_INTERVAL_S = 0.05
+KILL_TIMEOUT_S = 10.0
 
 # A wrapper that runs its arguments once a line arrives on standard input, and exits if the input closes first.
 _GATE = ("/bin/sh", "-c", 'read -r line && exec "$@" </dev/null', "sh")
@@ -43,29 +45,39 @@ def usable_cores() -> int:
 
 @dataclass(frozen=True, slots=True)
 class ProcessRecord:
-    """Identifies a process by its pid and start time (Unix seconds), which together are unique."""
+    """Identifies a process. Without an `identity`, it stands for one that has exited."""
 
     name: str
     pid: int
-    started_s: float
+    identity: str = ""
+    # Unix seconds. The previous release, which shares the pid files during an upgrade, knows only this.
+    started_s: float = field(default=0.0, compare=False)
 
-    def to_json(self) -> str:
-        return json.dumps({"name": self.name, "pid": self.pid, "started_s": self.started_s})
+    def to_json(self, directory: Path | None = None) -> str:
+        return json.dumps(asdict(self) | {"directory": str(directory or "")})
 
     @staticmethod
-    def from_json(text: str) -> ProcessRecord | None:
-        """Parse a record, or return None if `text` is malformed."""
+    def from_json(text: str, directory: Path | None = None) -> ProcessRecord | None:
+        """Parse a record. Returns None if `text` is malformed, or was copied into `directory` from another one."""
         try:
             fields = json.loads(text)
-            return ProcessRecord(str(fields["name"]), int(fields["pid"]), float(fields["started_s"]))
+            name, pid, started_s = str(fields["name"]), int(fields["pid"]), float(fields["started_s"])
+            # If the recorded directory is gone, it was renamed.
+            home = fields.get("directory")
+            if directory and home and os.path.exists(home) and not directory.samefile(home):
+                return None
         except ValueError, TypeError, KeyError:
             return None
+        if "identity" in fields:
+            return ProcessRecord(name, pid, str(fields["identity"]), started_s)
+        current = identify(name, pid)
+        is_same = current is not None and abs(current.started_s - started_s) <= START_TIME_TOLERANCE_S
+        return current if is_same else ProcessRecord(name, pid)
 
     @property
     def is_alive(self) -> bool:
         """Whether this process, and not another with the same pid, is still running. A zombie counts as exited."""
-        current = identify(self.name, self.pid)
-        return current is not None and abs(current.started_s - self.started_s) <= START_TIME_TOLERANCE_S
+        return identify(self.name, self.pid) == self
 
 
 def identify(name: str, pid: int) -> ProcessRecord | None:
@@ -76,7 +88,7 @@ def identify(name: str, pid: int) -> ProcessRecord | None:
         # the disk. Until that one exits, the process holds its ports and locks.
         if process.status() in (psutil.STATUS_ZOMBIE, psutil.STATUS_DEAD) and process.num_threads() <= 1:
             return None
-        return ProcessRecord(name, pid, start_time(process))
+        return ProcessRecord(name, pid, identity_of(process), process.create_time())
     # macOS denies access to the threads of a zombie.
     except psutil.Error, ValueError:
         return None
@@ -92,16 +104,16 @@ class ProcessTable:
         return self._folder / f"{name}.pid"
 
     def add(self, record: ProcessRecord) -> None:
-        write_atomically(self._path(record.name), record.to_json() + "\n")
+        write_atomically(self._path(record.name), record.to_json(self._folder.absolute()) + "\n")
 
     def remove(self, record: ProcessRecord) -> None:
         """Delete the process's pid file, unless a newer process has overwritten it."""
-        if self._read(record.name) == record:
+        if (found := self._read(record.name)) is not None and found.pid == record.pid:
             self._path(record.name).unlink(missing_ok=True)
 
     def _read(self, name: str) -> ProcessRecord | None:
         try:
-            return ProcessRecord.from_json(self._path(name).read_text())
+            return ProcessRecord.from_json(self._path(name).read_text(), self._folder)
         except FileNotFoundError, UnicodeDecodeError:
             return None
 
@@ -187,6 +199,12 @@ def release(child: subprocess.Popen[bytes]) -> None:
     # The child may have been killed already.
     with contextlib.suppress(BrokenPipeError), child.stdin as gate:
         gate.write(b"\n")
+
+
+def reap(child: subprocess.Popen[bytes]) -> None:
+    """Collect a child that was killed. One that hangs, for example on a disk, is left behind."""
+    with contextlib.suppress(subprocess.TimeoutExpired):
+        child.wait(KILL_TIMEOUT_S)
 
 
 def exit_text(code: int | None) -> str:

@@ -13,7 +13,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from local.base.invocation import shortest
-from local.base.processes import ProcessTable, identify, module_command, send, start, wait_for_all
+from local.base.processes import ProcessTable, identify, module_command, reap, send, start, wait_for_all
 from local.compiling.tools import missing_tool
 from local.compiling.workspace import remove_leftovers
 from runtime.compiled import ROOT
@@ -67,7 +67,7 @@ def _start(
     except OSError as error:
         if child is not None:
             child.kill()
-            child.wait()
+            reap(child)
         echo(f"not compiling, so Trizone runs more slowly: {error}")
         return None
     echo(f"compiling in the background for the next start (log: {shortest(log)}; --no-compile turns this off)")

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from local.base.errors import EXIT_USAGE, CommandError
-from local.base.processes import ProcessTable, identify, module_command, send, start, wait_for_end
+from local.base.processes import ProcessTable, identify, module_command, reap, send, start, wait_for_end
 from local.control.access import control_directory
 from local.data_dir.folder import ClusterFolder
 from local.start.running import Running
@@ -58,7 +58,7 @@ def control_process(folder: ClusterFolder, listener: socket.socket, *, detach: b
     finally:
         if record and not detach:
             send(record, signal.SIGKILL)
-            child.wait()
+            reap(child)
 
 
 def watch(cluster: Running) -> bool:

@@ -25,7 +25,7 @@ from typing import Final
 
 import psutil
 
-from local.base.processes import ProcessRecord, ProcessTable, identify, wait_for_all
+from local.base.processes import KILL_TIMEOUT_S, ProcessRecord, ProcessTable, identify, wait_for_all
 from runtime.system.processes import UNREADABLE
 
 PREFIX: Final = "trizone-temporary-"
@@ -36,7 +36,6 @@ _MARKER: Final = "temporary"
 _DETACHED: Final = "detached"
 # How long the processes that a command leaves behind get to exit after SIGTERM.
 GRACE_S: Final = 2.0
-KILL_TIMEOUT_S: Final = 10.0
 _ATTEMPTS: Final = 5
 
 

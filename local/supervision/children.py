@@ -12,7 +12,7 @@ import subprocess
 from collections.abc import Callable, Sequence
 
 from local.base.errors import CommandError
-from local.base.processes import ProcessRecord, ProcessTable, exit_text, identify, send, wait_for_end
+from local.base.processes import KILL_TIMEOUT_S, ProcessRecord, ProcessTable, exit_text, identify, send, wait_for_end
 from local.base.signals import StopRequests
 from local.forking.client import ForkedProcess
 from runtime.clock import SystemClock
@@ -20,7 +20,6 @@ from runtime.open_files import allow_open_files
 
 # A process gets its drain time plus this margin to exit, and is then killed with SIGKILL.
 STOP_MARGIN_S = 2.0
-KILL_TIMEOUT_S = 10.0
 _OPEN_FILES_WANTED = 1024
 _DELIBERATE_EXITS = (None, 0, -signal.SIGTERM, -signal.SIGKILL)
 
@@ -56,7 +55,7 @@ class Children:
 
     def crashed(self) -> list[ProcessRecord]:
         """The children that have exited with an error, as opposed to being stopped or killed."""
-        ended = [ProcessRecord(name, pid, 0.0) for pid, name in self._names.items() if identify(name, pid) is None]
+        ended = [ProcessRecord(name, pid) for pid, name in self._names.items() if identify(name, pid) is None]
         return [record for record in ended if self.exit_code(record) not in _DELIBERATE_EXITS]
 
     def exit_code(self, record: ProcessRecord) -> int | None:
@@ -106,8 +105,8 @@ class Children:
         with contextlib.suppress(OSError):
             self._table.remove(record)
         self._names.pop(record.pid, None)
-        child = self._own.pop(record.pid, None)
-        if child is not None:
-            with child:
-                child.wait()
+        # Closing a child waits for it without a limit, so first make sure that it has exited.
+        if self.exit_code(record) is not None:
+            with self._own[record.pid]:
+                del self._own[record.pid]
         return False

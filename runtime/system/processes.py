@@ -11,6 +11,7 @@ from typing import Final
 import psutil
 
 from runtime.system import USES_LINUX
+from runtime.system.machine import boot_id
 
 # On macOS, a fork that does not call exec can crash once a library has loaded one of Apple's frameworks.
 FORK_IS_SAFE: Final = USES_LINUX
@@ -21,14 +22,13 @@ UNREADABLE: Final = (psutil.Error, OSError, SystemError)
 
 _PR_SET_PDEATHSIG: Final = 1
 _LOWEST_PRIORITY: Final = 19
-_OWN_START_S: Final = 0.0 if USES_LINUX else psutil.Process().create_time()
+_BOOT_ID: Final = boot_id() if USES_LINUX else ""
 
 
-def start_time(process: psutil.Process) -> float:
-    """Return the process's start time in seconds since the epoch. Raises psutil.Error."""
-    # macOS reports a fixed time, but psutil shifts it by every correction of the clock since psutil was imported.
-    shift_s = 0.0 if USES_LINUX else psutil.Process().create_time() - _OWN_START_S
-    return process.create_time() - shift_s
+def identity_of(process: psutil.Process) -> str:
+    """Return a string that no other process has, even after a reboot, and that does not depend on the wall clock."""
+    # psutil hashes the pid and the kernel's own start time, which Linux counts from the boot.
+    return f"{_BOOT_ID}/{hash(process)}"
 
 
 def exit_descriptor(pid: int) -> int | None:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import http.server
+import json
 import os
+import shutil
 import signal
 import socket
 import subprocess
@@ -13,6 +15,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
+import psutil
 import pytest
 
 from local.base.errors import CommandError
@@ -30,6 +33,7 @@ from local.base.processes import (
 from local.base.signals import StopRequests
 from local.clients.status_probe import NodeProbe, query_routers
 from local.settings.ports import CHOSEN_PORT_MIN, RANGE_VARIABLE, ephemeral_begin, is_free, spare_ports
+from local.supervision.children import Children
 from runtime.listening import reachable_host
 from topology.base.addresses import is_loopback
 from topology.settings.cluster import NodeSettings, RouterSettings
@@ -91,13 +95,46 @@ def test_damaged_pid_file_is_ignored(tmp_path: Path, text: str) -> None:
 def test_process_with_a_recycled_pid_is_ignored_and_never_signalled(
     tmp_path: Path, child: subprocess.Popen[bytes]
 ) -> None:
-    earlier = replace(record_of(child), started_s=record_of(child).started_s - 60)
+    earlier = replace(record_of(child), identity=record_of(child).identity + "0")
     table = ProcessTable(tmp_path)
     table.add(earlier)
     assert table.find("n1") is None
     assert not earlier.is_alive
     assert not send(earlier, signal.SIGKILL)
     assert wait_for_end([earlier], 5.0) == [earlier]
+    assert child.poll() is None
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux moves its boot time with the wall clock")
+def test_process_is_still_found_after_the_wall_clock_is_stepped(tmp_path, child, monkeypatch):
+    ProcessTable(tmp_path).add(record := record_of(child))
+    boot_time = psutil.boot_time()
+    monkeypatch.setattr("psutil._pslinux.boot_time", lambda: boot_time + 3600)
+    assert record_of(child).started_s > record.started_s + 3000
+    assert ProcessTable(tmp_path).find("n1") == record
+    assert send(record, signal.SIGKILL)
+
+
+@pytest.mark.parametrize(("shift_s", "is_found"), [(0, True), (60, False)])
+def test_pid_file_of_the_previous_release_is_matched_by_its_start_time(tmp_path, child, shift_s, is_found):
+    started_s = psutil.Process(child.pid).create_time() - shift_s
+    (tmp_path / "n1.pid").write_text(json.dumps({"name": "n1", "pid": child.pid, "started_s": started_s}))
+    assert ProcessTable(tmp_path).find("n1") == (record_of(child) if is_found else None)
+
+
+def test_pid_file_follows_a_renamed_directory_but_not_a_copy(tmp_path, child):
+    (tmp_path / "original").mkdir()
+    ProcessTable(tmp_path / "original").add(record_of(child))
+    assert ProcessTable(shutil.copytree(tmp_path / "original", tmp_path / "copy")).find("n1") is None
+    assert ProcessTable((tmp_path / "original").rename(tmp_path / "renamed")).find("n1") == record_of(child)
+
+
+def test_wait_for_a_child_that_is_wrongly_taken_for_dead_ends(tmp_path, child, monkeypatch):
+    monkeypatch.setattr("local.supervision.children.KILL_TIMEOUT_S", 0.01)
+    with StopRequests() as stops:
+        children = Children(ProcessTable(tmp_path), stops, drain_ms=0, report=print)
+        children.add("n1", child)
+        children.kill([ProcessRecord("n1", child.pid)])
     assert child.poll() is None
 
 

@@ -95,7 +95,7 @@ def test_nodes_are_stopped_even_if_stopping_a_router_fails(
             raise CommandError("still running after SIGKILL: r1")
 
     monkeypatch.setattr(Children, "stop", stop)
-    records = [ProcessRecord(name, 1 << 30, 0.0) for name in ("n1", "r1")]
+    records = [ProcessRecord(name, 1 << 30) for name in ("n1", "r1")]
     with pytest.raises(CommandError, match="still running"):
         supervisor._stop_in_order(records)
     assert stopped == [["r1"], ["n1"]]
