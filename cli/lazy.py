@@ -15,6 +15,7 @@ from typer.core import TyperCommand, TyperGroup
 from typer.main import get_group
 
 from cli import interrupts
+from cli.data_check import CheckedContext
 
 HELP_OPTIONS = ["--help", "-h"]
 
@@ -45,7 +46,9 @@ class Command(NamedTuple):
             parent.add_typer(target, name=self.name)
         else:
             parent.command(self.name, context_settings={"allow_interspersed_args": not self.wraps_program})(target)
-        return get_group(parent).commands[self.name]
+        command = get_group(parent).commands[self.name]
+        _check_data_option(command)
+        return command
 
 
 class LazyGroup(TyperGroup):
@@ -76,6 +79,12 @@ class LazyGroup(TyperGroup):
             _hide_flag_values(loaded, ctx)
             self.add_command(loaded)
         return super().resolve_command(ctx, args)
+
+
+def _check_data_option(command: Any) -> None:
+    command.context_class = CheckedContext
+    for subcommand in getattr(command, "commands", {}).values():
+        _check_data_option(subcommand)
 
 
 def _hide_flag_values(command: Any, ctx: Any) -> None:

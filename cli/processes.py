@@ -17,6 +17,7 @@ from local.base.invocation import TRIZONE
 from local.base.processes import ProcessTable
 from local.base.signals import StopRequests
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
+from local.data_dir.ownership import require_own_ports
 from local.security.root_key import require_root_key
 from local.status.member_discovery import current_settings
 from local.supervision.supervisor import Supervisor
@@ -62,7 +63,10 @@ def start(name: NameArgument, data: DataOption = DEFAULT_FOLDER, rebuild: Rebuil
 def _settings_with(folder: ClusterFolder, name: str) -> ClusterSettings:
     """Return the directory's settings, refreshed if they lack `name`, which may be a newly joined node."""
     settings = folder.settings()
-    return settings if name in settings.zones else current_settings(folder)
+    if name in settings.zones:
+        return settings
+    require_own_ports(folder)
+    return current_settings(folder)
 
 
 def _set_data_aside(cluster: Supervisor, folder: ClusterFolder, settings: ClusterSettings, name: str) -> None:

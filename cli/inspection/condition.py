@@ -17,15 +17,13 @@ from local.base.errors import CommandError
 from local.base.invocation import TRIZONE
 from local.base.processes import ProcessTable
 from local.data_dir.folder import ClusterFolder
+from local.data_dir.ownership import busy_ports, require_own_ports
 from local.status.inspection import inspect_cluster
 from local.status.text import summary, write_problem_lines
 from node.storage.identity import READABLE_FORMATS, STORAGE_FORMAT
 from runtime.plurals import counted
-from topology.settings.cluster import ClusterSettings, NodeSettings, RouterSettings
-from topology.settings.dax import CacheNodeSettings
+from topology.settings.cluster import ClusterSettings
 from topology.status.faults import OUTAGES
-
-_Member = NodeSettings | RouterSettings | CacheNodeSettings
 
 
 def check_folder(folder: ClusterFolder) -> Iterator[DoctorFinding]:
@@ -81,6 +79,7 @@ def _process_findings(folder: ClusterFolder, settings: ClusterSettings) -> Itera
         )
         yield warning("processes", f"exited unexpectedly: {', '.join(ended)}", advice)
     try:
+        require_own_ports(folder)
         seen = inspect_cluster(folder, rechecks=True)
     except CommandError as error:
         yield warning("processes", f"cannot be checked: {error}", error.hint or folder.commands.status)
@@ -158,25 +157,12 @@ def port_finding(
     option: str,
 ) -> DoctorFinding:
     """Check that the ports of all stopped processes are free. `is_new` means that the cluster has never started."""
-    members: list[_Member] = [*settings.nodes, *settings.routers, *settings.dax.nodes]
-    busy = [
-        (member, key, port)
-        for member in members
-        if member.id not in running
-        for key, port in _ports(member).items()
-        # A new cluster picks other ports if its own are in use, except for the HTTP port, which clients rely on.
-        if (not is_new or key == "http_port") and not is_free(member.bind_host, port)
-    ]
+    # A new cluster picks other ports if its own are in use, except for the HTTP port, which clients rely on.
+    busy = [port for port in busy_ports(settings, running, is_free) if not is_new or port.key == "http_port"]
     if not busy:
         return good("ports", "free, or in use by this cluster")
-    taken = ", ".join(f"{port} ({member.id}.{key})" for member, key, port in busy)
+    taken = ", ".join(f"{port} ({member}.{key})" for member, key, port in busy)
     advice = (
         f"stop that program (see `ss -ltnp`), or choose another HTTP port with `{TRIZONE} up{option} --http-port N`"
     )
     return problem("ports", f"in use by another program: {taken}", advice)
-
-
-def _ports(member: _Member) -> dict[str, int]:
-    """Return the ports of a process, keyed by their names in the settings."""
-    fields = member.model_dump(exclude={"advertised_port"})
-    return {key: port for key, port in fields.items() if (key == "port" or key.endswith("_port")) and port}

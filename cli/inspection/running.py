@@ -10,6 +10,7 @@ from local.base.errors import CommandError
 from local.clients.replica_comparison import CALL_TIMEOUT_S, PartitionComparison, compare_partition
 from local.clients.status_probe import NodeProbe
 from local.data_dir.folder import ClusterFolder
+from local.data_dir.ownership import require_own_ports
 from topology.settings.certificates import operator_certificates
 from wire.levels import COMPARISONS_LEVEL, needs_finished_upgrade
 
@@ -17,6 +18,7 @@ from wire.levels import COMPARISONS_LEVEL, needs_finished_upgrade
 def compare_running(data: Path, partition: int | None) -> Iterator[PartitionComparison]:
     """Compare one partition, or all if it is None, including those that splits add meanwhile. Raises CommandError."""
     folder, compared = ClusterFolder(data), set[int]()
+    require_own_ports(folder)
     settings = folder.settings()
     with NodeProbe(settings.nodes, folder.cluster_id(), operator_certificates(settings), CALL_TIMEOUT_S) as probe:
         while partition not in compared:

@@ -17,6 +17,7 @@ from cli.inspection.replicas import partitions_in, read_catalog, retired_in
 from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE
 from local.data_dir.folder import ClusterFolder
+from local.data_dir.relocation import with_own_nodes
 from local.security.root_key import CannotDecrypt, cannot_decrypt, is_encrypted, key_path
 from node.encryption.store import open_reader
 from node.membership.home import STORE
@@ -54,7 +55,7 @@ def node_folders(data: Path) -> dict[str, Path]:
 
 def _configured(data: Path) -> ClusterSettings | None:
     try:
-        return load_settings(read_limited(data / "cluster.yaml"), "cluster.yaml")
+        return with_own_nodes(load_settings(read_limited(data / "cluster.yaml"), "cluster.yaml"), data)
     except OSError, SettingsError:
         return None
 

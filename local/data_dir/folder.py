@@ -40,6 +40,7 @@ from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import DATA_VARIABLE, TRIZONE, Commands, option, shortest
 from local.base.processes import ProcessRecord, identify
 from local.data_dir.member_record import Members, RemoteNode
+from local.data_dir.relocation import with_own_nodes
 from local.data_dir.temporary import is_temporary
 from local.settings.resolve import PortUse, PreviousRun, Resolved, with_ports
 from local.settings.security import with_absolute_paths
@@ -262,7 +263,7 @@ class ClusterFolder:
                 f"there is no cluster in {self.path}",
                 hint=f"start one with `{TRIZONE} up{self.option}`, or specify its directory with --data",
             )
-        return read_settings(self.settings_path, is_resolved=True)
+        return with_own_nodes(read_settings(self.settings_path, is_resolved=True), self.path)
 
     def members(self) -> Members:
         """Read the record of the nodes and routers that were added or removed. Raises CommandError."""
@@ -315,6 +316,12 @@ class ClusterFolder:
     def joined_node(self) -> JoinedNode | None:
         """Return the record of the joined node that owns this directory, or None for a cluster's directory."""
         return _joined_node(self.path)
+
+    def settings_for_nodes(self) -> Path:
+        """Return cluster.yaml, after correcting it if its paths could lead a node into another data directory."""
+        if (own := self.founding_settings()) != read_settings(self.settings_path, is_resolved=True):
+            _write_settings(self.settings_path, own)
+        return self.settings_path
 
     def settings_for_routers(self) -> Path:
         """Return the settings file for routers: routers.yaml if any were added or removed, and otherwise cluster.yaml.

@@ -1,4 +1,4 @@
-"""Resolves the user's cluster.yaml into the settings that processes read: absolute paths, free ports and no `auto`.
+"""Resolves the user's cluster.yaml into the settings that processes read: free ports and no `auto`.
 
 The module is pure, because the caller supplies the port check. Invariants: a data directory keeps its ports from one
 `up` to the next. Settings that are incompatible with the stored data are rejected before anything starts.
@@ -191,7 +191,7 @@ def resolve(
     leaders = _leaders_of(previous.settings) if previous is not None else _choose_leaders(wanted, cores)
     partitions = wanted.partitions.model_copy(update={"leaders": leaders})
     given_ports = {name: use.given for name, use in ports.items()}
-    settings = with_ports(_with_folders(wanted, folder), given_ports)
+    settings = with_ports(wanted, given_ports)
     return Resolved(settings.model_copy(update={"partitions": partitions}), ports)
 
 
@@ -364,9 +364,3 @@ def with_ports(settings: ClusterSettings, ports: Mapping[str, int]) -> ClusterSe
     cache_nodes = tuple(one.model_copy(update=named(one.id, CACHE_NODE_PORTS)) for one in settings.dax.nodes)
     dax = settings.dax.model_copy(update={"nodes": cache_nodes})
     return settings.model_copy(update={"nodes": nodes, "routers": routers, "dax": dax})
-
-
-def _with_folders(settings: ClusterSettings, folder: Path) -> ClusterSettings:
-    # Joining leaves an absolute `data` path unchanged.
-    nodes = tuple(one.model_copy(update={"data": str(folder / one.data_folder)}) for one in settings.nodes)
-    return settings.model_copy(update={"nodes": nodes})

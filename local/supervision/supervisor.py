@@ -198,7 +198,7 @@ class Supervisor:
         elif role != "node" and self._members.removed_nodes:
             # All the nodes in this router's or cache node's saved list may have been replaced while it was down.
             options = (*(f"--join={node.address}" for node in self._settings.nodes), *options)
-        config = self._folder.settings_for_routers() if role != "node" else self._folder.settings_path
+        config = self._folder.settings_for_routers() if role != "node" else self._folder.settings_for_nodes()
         # The process is held until its pid file exists, so that `down` finds it even if this command is killed.
         command, log = member_command(role, config, name, *options), self._folder.log_path(name)
         environment = {ROOT_KEY_VARIABLE: str(key_path(self._folder, self._settings))}
@@ -206,7 +206,7 @@ class Supervisor:
         self._children.add(name, child)
         record = identify(name, child.pid)
         if record is None:
-            raise self._ended_early(ProcessRecord(name, child.pid, 0.0))
+            raise self._ended_early(ProcessRecord(name, child.pid))
         # Record the process before writing its pid file, so that it is still stopped if the disk is full.
         started.append(record)
         self._table.add(record)

@@ -82,10 +82,10 @@ CONFIGURED = {
 }
 
 
-def test_resolved_settings_have_the_configured_ports_and_absolute_data_paths() -> None:
+def test_resolved_settings_have_the_configured_ports_and_keep_relative_data_paths() -> None:
     resolved = run()
     assert ports(resolved) == CONFIGURED
-    assert [node.data for node in resolved.settings.nodes] == ["/data/one/nodes/n1", "/data/one/nodes/n2", "/fast/n3"]
+    assert [node.data_folder for node in resolved.settings.nodes] == ["nodes/n1", "nodes/n2", "/fast/n3"]
 
 
 def test_resolved_settings_contain_the_chosen_ports() -> None:

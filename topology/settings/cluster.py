@@ -81,7 +81,7 @@ class NodeSettings(Section):
 
     @property
     def data_folder(self) -> str:
-        """The node's data directory. It is absolute in a resolved file, and otherwise relative to the cluster's."""
+        """The node's data directory. Unless it is absolute, it is relative to the cluster's."""
         return self.data or f"nodes/{self.id}"
 
 
