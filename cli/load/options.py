@@ -81,7 +81,10 @@ SignOption = Annotated[
     ),
 ]
 TableOption = Annotated[
-    str | None, typer.Option("--table", help="Table to use. It is kept after the run (default: a temporary table).")
+    str | None,
+    typer.Option(
+        "--table", help="Table to use and keep. It may hold only load tests' items (default: a temporary one)."
+    ),
 ]
 KeepOption = Annotated[bool, typer.Option("--keep", help="Keep the temporary table, even if it was not throttled.")]
 SeedOption = Annotated[

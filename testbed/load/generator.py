@@ -7,6 +7,7 @@ writers (testbed.load.ledger).
 
 from __future__ import annotations
 
+import re
 from array import array
 from bisect import bisect
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -17,7 +18,7 @@ from typing import Any
 
 from testbed.load.keys import CHOOSERS, Chooser, Hotspot, MovingHotspot
 from testbed.load.transfers import AMOUNT_MAX, BALANCE, OPENING_BALANCE, balances_body, transfer_body
-from testbed.load.values import Values
+from testbed.load.values import Values, is_generated
 from testbed.load.workload import Workload
 
 REVISION = "rev"
@@ -107,6 +108,15 @@ class Table:
             "AttributeDefinitions": [{"AttributeName": name, "AttributeType": kind} for name, kind, _ in keys],
             **self._capacity.create_members(),
         }
+
+
+def is_load_item(item: Document) -> bool:
+    """Whether a load test wrote this item, with any workload and seed, and nothing else has added to it."""
+    fields = {name: value for name, value in item.items() if name not in ("pk", "sk", BALANCE, REVISION)}
+    is_filler = all(
+        re.fullmatch("field[0-9]+", name) and is_generated(one.get("S", "")) for name, one in fields.items()
+    )
+    return bool(fields) and is_filler and REVISION in item
 
 
 class Generator:

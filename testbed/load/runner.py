@@ -122,6 +122,8 @@ class Run:
             # Shielded, because even after an interruption the cleanup must know whether this run created the table.
             is_own = await asyncio.shield(creation)
             self.table_region = await tables.wait_until_active(driver, table, now)
+            if not is_own:
+                await tables.require_only_load_items(driver, table, now)
             switches = self._switches_throttling(is_own=is_own)
             with tempfile.TemporaryDirectory(prefix="trizone-load-") as folder:
                 return await self._measure(driver, table, Path(folder), switches=switches)

@@ -1,6 +1,6 @@
 """Creates the table of a load test, waits until it is active, and deletes it afterwards.
 
-Invariant: a run deletes only a table that it created.
+Invariants: a run deletes only a table that it created, and writes only to one whose items all come from load tests.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Callable
 
 from testbed.load.drivers.base import CallFailed, Driver
-from testbed.load.generator import Table
+from testbed.load.generator import Table, is_load_item
 
 ACTIVE_TIMEOUT_S = 60.0
 REMOVE_TIMEOUT_S = 30.0
@@ -68,6 +68,28 @@ async def wait_until_active(driver: Driver, table: Table, now: Callable[[], floa
         raise TableFailed(f"table {table.name} has the key schema {_keys(found)}; this workload requires {wanted}")
     arn = str(found.get("TableArn", "")).split(":")
     return arn[3] if len(arn) > 3 else ""
+
+
+async def require_only_load_items(driver: Driver, table: Table, now: Callable[[], float]) -> None:
+    """Scan an existing table. Raises TableFailed at the first item that no load test wrote."""
+    request = {"TableName": table.name, "ConsistentRead": True}
+    until_s = now() + ACTIVE_TIMEOUT_S
+    while True:
+        try:
+            page = await driver.call(0, "Scan", request)
+        except CallFailed as failed:
+            if not (failed.is_unknown or failed.throttling_reason) or now() > until_s:
+                raise TableFailed(f"cannot check that table {table.name} has no items of yours: {failed}") from failed
+            await asyncio.sleep(PAUSE_S)
+            continue
+        if foreign := next((item for item in page["Items"] if not is_load_item(item)), None):
+            raise TableFailed(
+                f"table {table.name} has items that no load test wrote, such as {foreign['pk']['S']!r},"
+                " and the run could overwrite them; omit --table, or name a new or empty table"
+            )
+        if "LastEvaluatedKey" not in page:
+            return
+        request["ExclusiveStartKey"], until_s = page["LastEvaluatedKey"], now() + ACTIVE_TIMEOUT_S
 
 
 def _keys(description: dict[str, object]) -> str:

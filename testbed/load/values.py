@@ -6,10 +6,16 @@ This reveals a single changed character, or a value that is stored in the wrong 
 
 from __future__ import annotations
 
+import re
 from random import Random
 
 _POOL_CHARACTERS = 1 << 16
 _LETTERS = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789+-"
+
+
+def is_generated(text: str) -> bool:
+    """Whether `text` has the form of the values that `Values` makes."""
+    return re.fullmatch(rf"[0-9a-f]+\.[0-9a-f]+\.[{re.escape(_LETTERS)}]*", text) is not None
 
 
 class Values:

@@ -1,17 +1,21 @@
-"""A run that stops during setup deletes its table, but never a table that it did not create."""
+"""A run that stops during setup deletes its table, but never deletes or overwrites what it did not create."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
 from testbed.load import runner
 from testbed.load.drivers.base import CallFailed
+from testbed.load.generator import Generator, Table, is_load_item
 from testbed.load.planning import workload_of
 from testbed.load.runner import LoadPlan, Run, RunFailed
+from testbed.load.values import Values
+from testbed.load.workload import names
 
 pytestmark = pytest.mark.unit
 
@@ -94,3 +98,40 @@ def test_aborted_setup_deletes_the_table_it_was_creating_but_not_a_preexisting_o
         return driver.status
 
     assert asyncio.run(run()) == ("CREATING" if table_exists else "")
+
+
+def item_of(name):
+    workload = workload_of(name)
+    generator = Generator(workload, Table("T", workload), Values(workload.fields.bytes, 1), 1, worker=0, workers=1)
+    return next(generator.load(iter([7]), once=True)).body["Item"]
+
+
+@pytest.mark.parametrize("name", names())
+def test_item_counts_as_a_load_tests_only_while_nothing_else_has_changed_it(name):
+    item = item_of(name)
+    assert is_load_item(item)
+    for change in ({"email": {"S": "a@example.com"}}, {"field0": {"S": "mine"}}, {"field0": {"N": "1"}}):
+        assert not is_load_item(item | change)
+    assert not is_load_item({"pk": item["pk"], "rev": {"N": "3"}, "balance": {"N": "20"}})
+
+
+def test_table_with_another_item_on_any_page_is_refused_before_any_write(monkeypatch):
+    table = Table("load-test", workload_of("mixed"))
+    description = {"Table": table.create_request() | {"TableStatus": "ACTIVE"}}
+    pages = [
+        {"Items": [item_of("mixed")], "LastEvaluatedKey": table.key(7)},
+        CallFailed("no response: timed out", is_unknown=True),
+        {"Items": [table.key(1) | {"email": {"S": "a@example.com"}}]},
+    ]
+
+    class UsersTable(SlowTables):
+        async def call(self, client, action, request):
+            response = description if action == "DescribeTable" else pages.pop(0)
+            assert action in ("DescribeTable", "Scan")
+            if isinstance(response, CallFailed):
+                raise response
+            return response
+
+    monkeypatch.setattr(runner, "make_driver", AsyncMock(return_value=UsersTable()))
+    with pytest.raises(RunFailed, match=r"no load test wrote, such as 'user1'.*omit --table"):
+        asyncio.run(Run(plan(), print).run())
