@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import socket
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -14,6 +15,7 @@ import pytest
 from in_process_cli import run_trizone
 
 from local.base.invocation import TRIZONE
+from local.base.processes import ProcessTable, identify
 from local.clients.status_probe import NodeProbe, NodeResponse, RouterResponse
 from local.data_dir.folder import ClusterFolder
 from local.status.cluster_status import ClusterStatus, collect
@@ -356,6 +358,10 @@ def test_health_command_works_for_added_lost_and_removed_nodes(tmp_path: Path) -
     ):
         stopped.bind(("127.0.0.1", 0))
         write_cluster(tmp_path, stopped.getsockname()[1], n2, n3)
+        # This process holds the nodes' ports.
+        (tmp_path / "run").mkdir(exist_ok=True)
+        for name in ("n1", "n2", "n3"):
+            ProcessTable(tmp_path / "run").add(identify(name, os.getpid()))
 
         def health(name: str, n1: str) -> tuple[int, str]:
             catalog = layout(5, on=MOVED, n1=n1, n4="active")
