@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from chaos.targets.base import Target, TargetError
 from local.base.errors import CommandError
 from local.clients.faults import FaultClient
+from runtime.fault_token import token_path
 from topology.base.addresses import join_address
 from wire import faults_pb2
 
@@ -53,7 +54,7 @@ class FaultServiceClients:
         client = self._clients.get((node, address))
         if client is None:
             try:
-                token = self._target.fault_token_path().read_text(encoding="utf-8").strip()
+                token = token_path(self._target.data_directory()).read_text(encoding="utf-8").strip()
             except OSError as error:
                 raise TargetError(f"cannot read the fault injection token: {error}") from error
             certificates = self._target.roster.access.certificates

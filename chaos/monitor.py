@@ -70,7 +70,7 @@ class Monitor(LeaderLog):
             self.split_log.note(self._target.roster.layout, 0.0)
         # The routers are found through the data directory, which containers do not share.
         if self._target.kind != "compose":
-            self._routers = RouterWatch(ClusterFolder(self._target.fault_token_path().parent), zero_s, self._ending)
+            self._routers = RouterWatch(ClusterFolder(self._target.data_directory()), zero_s, self._ending)
 
     def stop(self) -> None:
         """Stop the polling thread and poll one last time. Later calls do nothing, because the load has ended."""

@@ -24,12 +24,14 @@ from local.data_dir.folder import (
     settings_to_start,
 )
 from local.security.preparation import last_security, prepare_files, require_files, require_stopped
+from local.security.secrets_directory import publish_bundle, with_secrets_outside
 from local.settings.ports import spare_ports
 from local.settings.resolve import resolve
 from local.settings.security import with_security
 from local.start.dax_choice import remember_dax, require_same_cache_nodes, with_dax
 from local.start.one_cluster import running_in
 from local.start.plans import with_account
+from runtime.secrets_record import read_record
 
 
 def init(
@@ -79,6 +81,10 @@ def _prepare(config: Path, data: Path, secure: bool | None, dax: bool | None) ->
         use_account(wanted.account_id)
         wanted = with_security(with_dax(folder, wanted, dax), last_security(folder), folder.path, secure=secure)
         running = running_in(folder, wanted)
+        # Compose and Kubernetes keep the secrets in volumes of their own.
+        paths = (wanted.security.access_file, wanted.security.certificates)
+        if read_record(folder.path) or any(Path(path).is_relative_to(folder.path) for path in paths):
+            (wanted,) = with_secrets_outside(folder, {"": wanted}, say, is_stopped=not running).values()
         require_stopped(folder, wanted, running)
         resolved = resolve(
             wanted,
@@ -96,6 +102,7 @@ def _prepare(config: Path, data: Path, secure: bool | None, dax: bool | None) ->
         if secure:
             prepare_files(resolved.settings, creates=True)
             require_files(resolved.settings, resolved.settings.zones)
+        publish_bundle(folder)
         folder.remember(resolved)
         remember_dax(folder, dax)
     say(f"wrote {folder.settings_path} and cluster-id for cluster {folder.cluster_id()}")

@@ -22,10 +22,13 @@ from local.clients.node_admin import Operator
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from local.security.preparation import require_files
 from local.security.root_key import require_root_key
+from local.security.secrets_directory import advance, move_files
+from local.settings.security import is_secured
 from local.status.cluster_status import ClusterStatus
 from local.status.member_discovery import Surveyor, current_settings
 from local.supervision.supervisor import Supervisor
 from runtime.clock import SystemClock
+from runtime.secrets_record import Stage
 from topology.settings.certificates import operator_certificates
 from topology.status.readiness import LAG_ENTRIES_MAX
 
@@ -131,9 +134,12 @@ def roll(context: typer.Context, data: DataOption = DEFAULT_FOLDER) -> None:
     # Check first that a stopped node will be able to start again.
     require_root_key(folder, settings, settings.zones)
     require_files(settings, settings.zones)
+    if is_secured(settings):
+        move_files(folder.regions_root or folder, say)
     with StopRequests() as stops:
-        cluster = Supervisor(folder, settings, stops, say, die_with_parent=False)
+        cluster = Supervisor(folder, folder.settings(), stops, say, die_with_parent=False)
         RollingUpgrade(cluster, stops, say, folder.option, lost).run()
+    advance(folder, Stage.RESTARTED)
     if remote := [node.id for node in folder.members().remote_nodes if node.id not in lost]:
         say(f"now restart these nodes with this version where they run, one at a time: {', '.join(remote)}")
     which = "every local process" if remote else "every process"
@@ -164,4 +170,5 @@ def finish(
             raise unknown_name("node", name, known)
     with Operator(nodes, folder.commands, certificates=operator_certificates(folder.settings())) as operator:
         level = operator.finish_upgrade(lost)
+    advance(folder, Stage.COMPLETE)
     say(f"the cluster is at level {level}, the highest that this version supports")

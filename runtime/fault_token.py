@@ -9,6 +9,8 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+from runtime.secrets_record import tokens_directory
+
 TOKEN_FILE = "fault-token"
 TOKEN_VARIABLE = "TRIZONE_FAULT_TOKEN"
 # Shorter tokens could be guessed. `trizone up` generates 64 hex digits.
@@ -19,9 +21,14 @@ class MissingFaultToken(Exception):
     """Fault injection is enabled, but the token is missing or invalid."""
 
 
+def token_path(folder: Path) -> Path:
+    """Return the token file of the cluster with the data directory `folder`. Raises OSError."""
+    return (tokens_directory(folder) or folder) / TOKEN_FILE
+
+
 def read_token(folder: Path) -> str:
-    """Return the token from TRIZONE_FAULT_TOKEN, or else from the file in `folder`. Raises MissingFaultToken."""
-    path = folder / TOKEN_FILE
+    """Return the token from TRIZONE_FAULT_TOKEN, or else from the cluster's file. Raises MissingFaultToken."""
+    path = token_path(folder)
     token = os.environ.get(TOKEN_VARIABLE, "").strip()
     source = TOKEN_VARIABLE
     if not token:

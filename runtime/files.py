@@ -30,15 +30,15 @@ def read_limited(path: Path, bytes_max: int = FILE_BYTES_MAX) -> bytes:
     return data
 
 
-def write_atomically(path: Path, text: str, mode: int = 0o644) -> None:
+def write_atomically(path: Path, text: str | bytes, mode: int = 0o644) -> None:
     """Replace `path` with `text`. Readers see either the old or the new content, even after a power failure."""
     # Each writer has its own temporary file, because several may replace `path` at once.
     temporary = path.with_name(f"{path.name}.new-{os.urandom(4).hex()}")
     # Create the file with its final mode, so that a secret is never readable by others.
     handle = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
     try:
-        with os.fdopen(handle, "w", encoding="utf-8") as file:
-            file.write(text)
+        with os.fdopen(handle, "wb") as file:
+            file.write(text.encode() if isinstance(text, str) else text)
             file.flush()
             sync_file(file.fileno())
         temporary.replace(path)

@@ -10,6 +10,7 @@ from runtime.files import read_limited
 from server.node_file import add_node_options
 from topology.settings.account import qualified
 from topology.settings.cluster import ClusterSettings, load_settings
+from topology.settings.secret_values import revealed
 
 CLUSTER_ID_FILE = "cluster-id"
 
@@ -30,7 +31,7 @@ def load_cluster(config: Path) -> tuple[ClusterSettings, str]:
 
     Raises OSError, SettingsError and ValueError with messages for users.
     """
-    settings = load_settings(read_limited(config), config.name)
+    settings = revealed(load_settings(read_limited(config), config.name), config.parent)
     cluster_id = (config.parent / CLUSTER_ID_FILE).read_text(encoding="utf-8").strip()
     if not cluster_id:
         raise ValueError(f"{config.parent / CLUSTER_ID_FILE} is empty")

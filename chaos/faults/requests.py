@@ -46,4 +46,4 @@ class RequestFault(RuleFault):
 
 
 def _routers(arena: Arena) -> closing[RequestFaults]:
-    return closing(RequestFaults(ClusterFolder(arena.target.fault_token_path().parent)))
+    return closing(RequestFaults(ClusterFolder(arena.target.data_directory())))

@@ -144,8 +144,8 @@ class Target(Protocol):
     def log_text(self, name: str) -> str:
         """Return the complete log of a process, as JSON lines."""
 
-    def fault_token_path(self) -> Path:
-        """Return the file with the secret of the fault injection service (local.clients.faults)."""
+    def data_directory(self) -> Path:
+        """Return the directory that leads to the fault token (runtime.fault_token)."""
 
 
 def lagging_replicas(status: ClusterStatus, goals: dict[int, int] | None = None) -> list[tuple[str, int]]:

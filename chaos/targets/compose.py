@@ -26,6 +26,7 @@ from local.base.errors import CommandError
 from local.clients.node_admin import Operator
 from local.clients.status_probe import PROBE_TIMEOUT_S, query_routers
 from local.status.cluster_status import ClusterStatus
+from runtime.fault_token import TOKEN_FILE
 from runtime.files import write_atomically
 from testbed.harness.settings import HOST, free_http_port, with_leaders_spread
 from testbed.harness.waiting import NeverHappened, wait_until
@@ -76,8 +77,7 @@ class ComposeTarget:
         # The container that reads this file runs as a different user.
         self._config.chmod(0o644)
         self._token = secrets.token_hex(32)
-        write_atomically(self.fault_token_path(), f"{self._token}\n")
-        self.fault_token_path().chmod(0o600)
+        write_atomically(self._folder / TOKEN_FILE, f"{self._token}\n", mode=0o600)
         self._support = support or SupportImages({}, {})
         others = [*self._support.images, "grpc", *(f"{router.id}_console" for router in self.settings.routers)]
         first = free_http_port(folder, len(self.settings.routers) + len(self.settings.nodes) + len(others))
@@ -398,8 +398,8 @@ class ComposeTarget:
         with _translated():
             return self._running.log_text(self._service(name))
 
-    def fault_token_path(self) -> Path:
-        return self._folder / "fault-token"
+    def data_directory(self) -> Path:
+        return self._folder
 
 
 @contextmanager

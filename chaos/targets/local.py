@@ -247,5 +247,5 @@ class LocalTarget:
     def log_text(self, name: str) -> str:
         return self._cluster.log_text(name)
 
-    def fault_token_path(self) -> Path:
-        return self._cluster.data / "fault-token"
+    def data_directory(self) -> Path:
+        return self._cluster.data

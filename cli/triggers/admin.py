@@ -30,6 +30,7 @@ from services.triggers.programs import program_of
 from services.triggers.specs import MAPPING, MAPPINGS_PATH, STATUS_PATH, destination_of, function_arn
 from topology.settings.certificates import operator_certificates
 from topology.settings.functions import DestinationSettings, FunctionSettings
+from topology.settings.secret_values import hidden
 from wire.http_client import HttpError
 
 REQUEST_TIMEOUT_S = 60.0
@@ -151,7 +152,8 @@ class TriggerOperator:
         path = self.names.path_of(type(named), named.name)
         try:
             path.parent.mkdir(exist_ok=True)
-            write_atomically(path, named.model_dump_json() + "\n", mode=_mode(named))
+            stored = hidden(named, self.folder.path) if isinstance(named, FunctionSettings) else named
+            write_atomically(path, stored.model_dump_json() + "\n", mode=_mode(named))
         except OSError as error:
             hint = f"define it under `{path.parent.name}:` in cluster.yaml, and pass its name to this command"
             raise CommandError(f"cannot write {path}: {error.strerror}", hint=hint) from error

@@ -94,7 +94,7 @@ class FaultClient:
         code: grpc.StatusCode = error.code()
         hints = {
             grpc.StatusCode.UNIMPLEMENTED: "restart the cluster with --fault-injection to enable it",
-            grpc.StatusCode.UNAUTHENTICATED: "use the token from `fault-token` in the cluster's data directory",
+            grpc.StatusCode.UNAUTHENTICATED: "use the token from `fault-token` in the data or secrets directory",
             grpc.StatusCode.INVALID_ARGUMENT: "correct the rule",
         }
         messages = {

@@ -87,8 +87,11 @@ def _key_of_user(accounts: Accounts, user: str) -> Credentials:
 
 def ca_file_of(settings: ClusterSettings) -> Path | None:
     """The bundle that clients must trust. None if the cluster does not use TLS."""
-    certificates = operator_certificates(settings)
-    return certificates.ca_file if certificates else None
+    if (certificates := operator_certificates(settings)) is None:
+        return None
+    # The link in a secrets directory leads to the public file in the data directory.
+    is_published = os.path.islink(path := certificates.ca_file) and path.readlink().is_absolute()
+    return path.readlink() if is_published else path
 
 
 def client_tls(settings: ClusterSettings) -> ssl.SSLContext | None:

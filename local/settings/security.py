@@ -6,7 +6,7 @@ Invariant: a data directory that had access control or TLS keeps them until the 
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
@@ -16,7 +16,7 @@ from topology.settings.cluster import ClusterSettings
 from topology.settings.security import SecuritySettings
 from topology.settings.values import Section
 
-# Inside the data directory, for the files that `--secure` creates.
+# The default paths inside the data directory. local.security.secrets_directory maps them to paths outside it.
 SECURITY_DIRECTORY: Final = "security"
 DEFAULT_PATHS: Final = {
     "access_file": f"{SECURITY_DIRECTORY}/access.yaml",
@@ -27,13 +27,26 @@ LINK_PATHS: Final = ("client_ca_file", "cert_file", "key_file", "policy_file")
 
 def with_absolute_paths(settings: ClusterSettings, base: Path) -> ClusterSettings:
     """Return `settings` with the relative paths of security files resolved against the directory `base`."""
+    return _with_paths(settings, lambda path: base / os.path.expanduser(path))
 
-    def absolute[S: Section](section: S, keys: Iterable[str]) -> S:
-        paths = {key: str(base / os.path.expanduser(path)) for key in keys if (path := getattr(section, key))}
+
+def with_moved_paths(settings: ClusterSettings, moves: Mapping[Path, Path]) -> ClusterSettings:
+    """Return `settings` with the paths that security files have after these files and directories were moved."""
+
+    def moved(given: Path) -> Path:
+        path = Path(os.path.normpath(given))
+        return next((new / path.relative_to(old) for old, new in moves.items() if path.is_relative_to(old)), given)
+
+    return _with_paths(settings, moved)
+
+
+def _with_paths(settings: ClusterSettings, change: Callable[[Path], Path]) -> ClusterSettings:
+    def changed[S: Section](section: S, keys: Iterable[str]) -> S:
+        paths = {key: str(change(Path(path))) for key in keys if (path := getattr(section, key))}
         return section.model_copy(update=paths)
 
-    links = tuple(absolute(link, LINK_PATHS) for link in settings.private_links)
-    return settings.model_copy(update={"security": absolute(settings.security, DEFAULT_PATHS), "private_links": links})
+    links = tuple(changed(link, LINK_PATHS) for link in settings.private_links)
+    return settings.model_copy(update={"security": changed(settings.security, DEFAULT_PATHS), "private_links": links})
 
 
 def is_secured(settings: ClusterSettings) -> bool:

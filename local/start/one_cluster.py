@@ -128,9 +128,7 @@ def warn_of_risks(settings: ClusterSettings, echo: Echo, *, is_temporary: bool =
         shares = f"{100 * faults.read_error_rate:g} % of reads and {100 * faults.write_error_rate:g} % of writes"
         echo(f"{shares} are throttled until `{TRIZONE} fault clear`")
     if faults.enabled and not is_temporary:
-        echo(
-            "warning: fault injection is on; anyone who can read the data directory's fault-token can break the cluster"
-        )
+        echo("warning: fault injection is on; anyone who can read the file fault-token can break the cluster")
 
 
 def bring_up(cluster: Supervisor, folder: ClusterFolder, echo: Echo) -> None:

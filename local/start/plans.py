@@ -14,6 +14,7 @@ from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE, Commands
 from local.data_dir.folder import DEFAULT_CONFIG, ClusterFolder, config_option, settings_to_start
 from local.security.preparation import last_security
+from local.security.secrets_directory import publish_bundle, share_secrets, with_secrets_outside
 from local.settings.ports import PortClaims, free_ports
 from local.settings.region_layout import connected, for_region, later_http_ports, ports_of, region_names
 from local.settings.resolve import Resolved
@@ -22,6 +23,7 @@ from local.start.dax_choice import remember_dax, with_dax
 from local.start.one_cluster import resolve_here, running_in, with_faults
 from local.start.options import FREE_PORT, StartOptions, checked_account
 from topology.settings.cluster import ClusterSettings
+from topology.settings.secret_values import HIDDEN
 
 # The region key that is used for a directory with a single cluster.
 SINGLE = ""
@@ -133,18 +135,25 @@ def _in_region(name: str, settings: ClusterSettings, config: Path) -> ClusterSet
 
 
 def record_plan(
-    root: ClusterFolder, plan: StartPlan, options: StartOptions, claims: PortClaims
+    root: ClusterFolder, plan: StartPlan, options: StartOptions, claims: PortClaims, echo: Callable[[str], None] = print
 ) -> dict[str, ClusterSettings]:
     """Choose the ports and write the resolved settings. The caller must hold the lock. Raises CommandError."""
     wanted = {name: with_faults(root.region(name), one, options) for name, one in plan.wanted.items()}
+    # All regions, including new ones, share one access file and one authority.
+    security = next(filter(None, (last_security(root.region(name)) for name in wanted)), None)
+    wanted = {name: with_security(one, security, root.path, secure=options.secure) for name, one in wanted.items()}
+    is_running = any(running_in(root.region(name), one) for name, one in wanted.items())
+    wanted = with_secrets_outside(root, wanted, echo, is_stopped=not is_running)
     http_port = _first_http_port(root, wanted, options.http_port, claims)
     if SINGLE in wanted:
         one = resolve_here(root, wanted[SINGLE], http_port, plan.commands, secure=options.secure, claim=claims.claim)
         resolved = {SINGLE: one}
     else:
         resolved = resolve_regions(root, wanted, http_port, plan.commands, options.secure, claims)
+    publish_bundle(root)
     for name, one in resolved.items():
         root.region(name).create()
+        share_secrets(root, root.region(name))
         root.region(name).remember(one, own_faults=plan.wanted[name].fault_injection)
     if SINGLE not in resolved:
         root.remember_regions(list(resolved))
@@ -180,9 +189,6 @@ def resolve_regions(
     running = [name for name, one in before.items() if running_in(root.region(name), one)]
     # HTTP ports are numbered consecutively from the first region's, so a port may move to another region.
     http_ports = {router.http_port for name in before for router in root.region(name).founding_settings().routers}
-    # All regions, including new ones, share one access file and one authority.
-    security = next((last_security(root.region(name)) for name in before), None)
-    wanted = {name: with_security(one, security, root.path, secure=secure) for name, one in wanted.items()}
     resolved: dict[str, Resolved] = {}
     for name, one in wanted.items():
         taken = ports_of(kept for other, kept in before.items() if other != name) - http_ports
@@ -204,7 +210,7 @@ def resolve_regions(
         )
         http_port = max(router.http_port for router in resolved[name].settings.routers) + 1
     tokens = (one.regions.token for one in (*wanted.values(), *before.values()))
-    token = next(filter(None, tokens), secrets.token_hex(32))
+    token = next((one for one in tokens if one not in ("", HIDDEN)), secrets.token_hex(32))
     joined = connected({name: one.settings for name, one in resolved.items()}, token)
     for name in running:
         if (before[name].regions.others, before[name].regions.token) != (joined[name].regions.others, token):

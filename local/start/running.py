@@ -63,7 +63,7 @@ def running(
             root.path.mkdir(mode=0o700, parents=True, exist_ok=True)
         stack.enter_context(root.lock())
         stops, is_temporary = stack.enter_context(StopRequests()), root.is_temporary
-        settings = record_plan(root, plan, options, stack.enter_context(PortClaims()))
+        settings = record_plan(root, plan, options, stack.enter_context(PortClaims()), echo)
         warn_of_risks(next(iter(settings.values())), echo, is_temporary=is_temporary)
         echo(f"execution mode: {compiled.INTERPRETED if options.compiles else compiled.describe(TRIZONE)}")
         clusters: dict[str, Supervisor] = {}

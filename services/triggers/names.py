@@ -6,10 +6,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from topology.settings.cluster import ClusterSettings
 from topology.settings.functions import NAME, DestinationSettings, FunctionSettings, is_url
+from topology.settings.secret_values import HIDDEN, revealed
 
 
 def name_in(arn: str) -> str:
@@ -30,7 +32,12 @@ class Names:
 
     def function(self, name: str) -> FunctionSettings:
         """Look up a function by name. Raises LookupError with the reason."""
-        return self.located(self._find(FunctionSettings, self._settings.functions, name))
+        function = self._find(FunctionSettings, self._settings.functions, name)
+        with suppress(OSError):
+            function = revealed(function, self._folder)
+        if HIDDEN in function.env.values():
+            raise LookupError(f"the variables of {name} are missing from the cluster's secrets; define it again")
+        return self.located(function)
 
     def located(self, function: FunctionSettings) -> FunctionSettings:
         """Return the function's settings with absolute paths.

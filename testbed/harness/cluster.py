@@ -94,7 +94,7 @@ class LocalCluster:
         folder.mkdir(parents=True, exist_ok=True)
         self._secure = secure
         self._first_access = access
-        files = security_folder or self.data.resolve() / SECURITY_DIRECTORY
+        files = security_folder or folder.resolve() / SECURITY_DIRECTORY
         self.access_file = files / "access.yaml"
         overrides = with_security(overrides or {}, secure, self.access_file, files / "certificates")
         overrides = with_cache_nodes(overrides, dax)

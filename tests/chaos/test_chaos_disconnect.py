@@ -96,4 +96,4 @@ def test_compose_target_reports_that_docker_is_not_installed(tmp_path: Path, mon
     with pytest.raises(Exception, match="the `docker` command is not installed"):
         target.start()
     target.close()
-    assert (target.fault_token_path().stat().st_mode & 0o777) == 0o600
+    assert ((target.data_directory() / "fault-token").stat().st_mode & 0o777) == 0o600

@@ -110,7 +110,7 @@ def secure(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SecureCluster]:
     cluster, config = SecureCluster(ClusterFolder(directory / "data")), directory / "cluster.yaml"
     overrides = {"logging": {"level": "debug"}, "partitions": {"count": 2, "leaders": "one_az"}}
     config.write_text(settings_text(nodes=3, routers=2, overrides=overrides, data_folders={}))
-    path = cluster.folder.path / "security" / "access.yaml"
+    path = directory / "data.secrets" / "access.yaml"
     path.parent.mkdir(parents=True)
     path.write_text(yaml.safe_dump(yaml.safe_load(new_access_file()) | yaml.safe_load(ACCESS)))
     try:
@@ -243,11 +243,12 @@ def test_no_secret_is_in_logs_metrics_errors_or_the_console(secure: SecureCluste
         client = HttpClient(f"https://127.0.0.1:{port}/metrics", TIMEOUT_S, tls=secure.tls("monitor"))
         secure.outputs.append(client.request("GET").body.decode())
         assert "trizone_" in secure.outputs[-1]
-    logs = [path.read_text() for path in (secure.folder.path / "logs").iterdir()]
-    assert len(logs) >= 5
+    files = [path for path in secure.folder.path.rglob("*") if path.is_file()]
+    assert sum(path.suffix == ".log" for path in files) >= 5
     keys = [path.read_text().splitlines()[1] for path in Path(settings.security.certificates).rglob("*.key")]
     secrets = [credentials_of(settings).secret, read_accounts(settings).session_secret, ALICE.secret]
-    everything = "\n".join([*secure.outputs, *logs, secure.folder.settings_path.read_text()])
+    everything = "\n".join([*secure.outputs, *(path.read_text(errors="replace") for path in files)])
+    secrets.append(secure.folder.fault_token())
     found = [
         secret for secret in (*secrets, session.secret, session.token, *keys, *secure.secrets) if secret in everything
     ]

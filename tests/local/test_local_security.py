@@ -20,7 +20,7 @@ from local.security.certificates import Issuing, ensure_certificates
 from local.security.credentials import credentials_of
 from local.security.preparation import require_stopped
 from local.settings.ports import PortClaims
-from local.start.one_cluster import resolve_here, warn_of_risks
+from local.start.one_cluster import warn_of_risks
 from local.start.options import FREE_PORT, StartOptions
 from local.start.plans import plan_for, record_plan
 from testbed.harness.settings import free_http_port
@@ -33,6 +33,7 @@ users:
   alice: {access_keys: [{id: ALICE, secret: secret-key-of-alice}]}
 """
 LINK = "private_links: [{name: corp, host: 127.0.0.1, http_port: %d, client_ca_file: %s}]"
+# Settings files may still name the path inside the data directory.
 LINK_AUTHORITY = "data/security/certificates/links/corp/ca.pem"
 
 
@@ -41,8 +42,9 @@ def prepare(directory: Path, text: str = "", secure: bool | None = None) -> Clus
     (directory / "cluster.yaml").write_text(text)
     folder = ClusterFolder(directory / "data")
     folder.create()
-    wanted = read_settings(directory / "cluster.yaml")
-    folder.remember(resolve_here(folder, wanted, free_http_port(folder.path, 1), folder.commands, secure=secure))
+    options = StartOptions(config=directory / "cluster.yaml", http_port=FREE_PORT, secure=secure)
+    with PortClaims() as claims:
+        record_plan(folder, plan_for(folder, options), options, claims)
     return folder.settings()
 
 
@@ -52,7 +54,7 @@ def warnings_of(settings: ClusterSettings) -> list[str]:
 
 def test_secure_flag_creates_owner_only_secret_files_and_never_overwrites_them(tmp_path: Path) -> None:
     settings = prepare(tmp_path, secure=True)
-    files = {path: path.read_bytes() for path in (tmp_path / "data" / "security").rglob("*.*")}
+    files = {path: path.read_bytes() for path in (tmp_path / "data.secrets").rglob("*.*")}
     secrets = [Path(settings.security.access_file), *(path for path in files if path.suffix == ".key")]
     assert {stat.S_IMODE(path.stat().st_mode) for path in secrets} == {0o600}
     assert (settings.security.encryption, warnings_of(settings)) == ("all", [])
@@ -95,7 +97,7 @@ def test_moved_data_directory_uses_the_security_files_at_its_new_path(tmp_path: 
     (tmp_path / "old").mkdir()
     prepare(tmp_path / "old", secure=True)
     moved = (tmp_path / "old").rename(tmp_path / "new")
-    assert prepare(moved).security.access_file == str(moved / "data" / "security" / "access.yaml")
+    assert prepare(moved).security.access_file == str(moved / "data.secrets" / "access.yaml")
 
 
 def test_secure_mode_cannot_be_turned_off_while_the_cluster_is_running(tmp_path: Path) -> None:
@@ -138,7 +140,7 @@ def test_privatelink_endpoint_requires_secure_mode_a_ca_file_and_a_free_port(tmp
     with pytest.raises(CommandError, match="corp: cannot read client_ca_file"):
         prepare(tmp_path, LINK % (port, "missing.pem"), secure=True)
     (link,) = prepare(tmp_path, LINK % (port, LINK_AUTHORITY), secure=True).private_links
-    assert link.client_ca_file == str(tmp_path / LINK_AUTHORITY)
+    assert link.client_ca_file == str(tmp_path / "data.secrets/certificates/links/corp/ca.pem")
 
 
 def test_automatically_chosen_http_port_avoids_privatelink_endpoint_ports(tmp_path: Path) -> None:

@@ -146,7 +146,7 @@ def test_requests_signed_as_a_user_or_role_keep_that_identity_on_a_secure_cluste
         "policies": [{"Statement": {"Effect": "Allow", "Action": "sts:AssumeRole", "Resource": "*"}}],
     }
     with as_a_test(secure) as cluster:
-        path = cluster.data_directory / "security" / "access.yaml"
+        path = cluster.data_directory.with_name("data.secrets") / "access.yaml"
         added = {"users": {"alice": user}, "roles": {"guest": {"trust_policy": {"Statement": trust}}}}
         path.write_text(json.dumps(yaml.safe_load(path.read_text()) | added))
         client = boto3.client("dynamodb", **alice)

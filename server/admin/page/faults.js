@@ -193,7 +193,7 @@ export class FaultControls {
       {},
       "The router cannot verify that you are the user who started it, so fault injection requires the cluster's fault token. Enter the contents of the file ",
       h("code", {}, "fault-token"),
-      " in the data directory, or the value of ",
+      " in the data or secrets directory, or the value of ",
       h("code", {}, "TRIZONE_FAULT_TOKEN"),
       ".",
     );
