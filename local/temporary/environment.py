@@ -20,6 +20,7 @@ REMOVED: Final = frozenset(
         "TRIZONE_TLS",
         "TRIZONE_DAX_ENDPOINT",
         "TRIZONE_DAX_ENDPOINTS",
+        "TRIZONE_TEST_ENDPOINTS",
     }
 )
 # These override the same settings in ~/.aws/config. The SDKs refuse FIPS and dual-stack with a custom endpoint.

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 import pytest_trizone
 from pytest_trizone.explore.hooks import hooks_for
-from pytest_trizone.hooks import Hooks
 from pytest_trizone.options import Seed, add_options, read_options, seed_of
+from pytest_trizone.plugin import pytest_configure
 from refusals import refusal
 
 from local.control.faults import FaultEffect, combined, delay_ms_of
@@ -128,7 +128,11 @@ def test_delay_must_be_a_number_of_seconds_within_the_allowed_range(seconds: obj
 @pytest.mark.parametrize("error", [ValueError, pytest.UsageError])
 @pytest.mark.parametrize(
     ("read", "option"),
-    [(lambda ini: read_options(ini, {}), "dax"), (Hooks, "autouse"), (lambda ini: hooks_for(ini, None), "repeats")],
+    [
+        (lambda ini: read_options(ini, {}), "dax"),
+        (pytest_configure, "autouse"),
+        (lambda ini: hooks_for(ini, None), "repeats"),
+    ],
 )
 def test_unparsable_ini_value_is_reported_with_its_option_name(read, option, error):
     def getini(name):

@@ -129,10 +129,11 @@ def test_plugin_hooks_are_compatible_with_pluggy_0_13() -> None:
 
 
 def test_setup_plan_does_not_start_the_cluster() -> None:
-    config = mock.Mock(**{"getini.return_value": True, "getoption": {"setupplan": True}.get})
+    config = mock.Mock(getoption={"setupplan": True}.get)
     hooks = Hooks(config)
     try:
-        hooks.lifecycle = lifecycle = mock.Mock()
+        hooks.lifecycle = lifecycle = mock.Mock(**{"end_run.return_value": False})
+        hooks.use_cluster_everywhere()
         hooks.pytest_runtest_setup(mock.Mock(**{"get_closest_marker.return_value": None}))
     finally:
         for call in config.add_cleanup.call_args_list:

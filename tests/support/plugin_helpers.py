@@ -52,30 +52,42 @@ def as_a_test(
         lifecycle.end_test()
 
 
-def run_wide_project(directory: Path, *arguments: str, **variables: str) -> tuple[str, list[str]]:
-    """Run tests/pytest_plugin/wide_project. Return its output, and the tables of requests that were not redirected."""
-    shutil.copytree(Path(__file__).parents[1] / "pytest_plugin" / "wide_project", directory, dirs_exist_ok=True)
-    (directory / "as_conftest.py").rename(directory / "conftest.py")
-    (directory / "shop" / "as_init.py").rename(directory / "shop" / "__init__.py")
-    unredirected = []
+@contextmanager
+def fake_aws() -> Iterator[tuple[str, list[str]]]:
+    """Yield the URL of a server that stands in for AWS, and the table names of the requests that it has received."""
+    tables = []
 
     class FakeAws(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
-            unredirected.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))).get("TableName"))
+            tables.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))).get("TableName"))
             self.send_response_only(200)
             self.end_headers()
 
-    environment = {name: value for name, value in os.environ.items() if not name.startswith(("AWS_", "PYTEST_"))}
-    environment |= {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "AWS_EC2_METADATA_DISABLED": "true", **variables}
-    command = [sys.executable, "-m", "pytest", "-q", "-W", "error", "--tb=short", "-p", "trizone", *arguments]
     with HTTPServer(("127.0.0.1", 0), FakeAws) as aws:
         threading.Thread(target=aws.serve_forever, args=(0.05,)).start()
-        environment["AWS_ENDPOINT_URL"] = f"http://127.0.0.1:{aws.server_port}"
         try:
-            ended = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True, check=False)
+            yield f"http://127.0.0.1:{aws.server_port}", tables
         finally:
             aws.shutdown()
+
+
+def run_python(directory: Path, *arguments: str, **variables: str) -> tuple[str, list[str]]:
+    """Run Python with `fake_aws`. Return its output, and the tables of the requests that were not redirected."""
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(("AWS_", "PYTEST_"))}
+    environment |= {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "AWS_EC2_METADATA_DISABLED": "true", **variables}
+    with fake_aws() as (environment["AWS_ENDPOINT_URL"], unredirected):
+        command = [sys.executable, *arguments]
+        ended = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True, check=False)
     return ended.stdout + ended.stderr, unredirected
+
+
+def run_wide_project(directory: Path, *arguments: str, **variables: str) -> tuple[str, list[str]]:
+    """Run tests/pytest_plugin/wide_project with `run_python`."""
+    shutil.copytree(Path(__file__).parents[1] / "pytest_plugin" / "wide_project", directory, dirs_exist_ok=True)
+    (directory / "as_conftest.py").rename(directory / "conftest.py")
+    (directory / "shop" / "as_init.py").rename(directory / "shop" / "__init__.py")
+    options = ("-q", "-W", "error", "--tb=short", "-p", "trizone")
+    return run_python(directory, "-m", "pytest", *options, *arguments, **variables)
 
 
 def trizone(*arguments: str) -> str:

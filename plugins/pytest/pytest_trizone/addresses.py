@@ -4,8 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields
-from typing import Any
+from itertools import chain
+from typing import Any, Final
 from urllib.parse import urlsplit
+
+from .startup.trizone_guard import CLOSED_PORT, VARIABLE
+
+ENDPOINT_VARIABLES: Final = ("AWS_ENDPOINT_URL_DYNAMODB", "AWS_ENDPOINT_URL_DYNAMODB_STREAMS")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -36,13 +41,18 @@ class Addresses:
     def ca_file(self) -> str | None:
         return self.environment.get("AWS_CA_BUNDLE")
 
+    @property
+    def urls(self) -> list[str]:
+        """The URLs of all routers, with the default region's first."""
+        return list(dict.fromkeys(chain(self.endpoints_of(self.region), *self.endpoints.values())))
+
     def endpoints_of(self, region: str) -> list[str]:
         """Return the router URLs for a region. A region without its own cluster uses the default region's."""
         return self.endpoints.get(region) or self.endpoints.get(self.region) or self.endpoints[""]
 
     def changes_to(self, current: Mapping[str, str]) -> dict[str, str | None]:
         """Return the variables of `self.environment`, plus NO_PROXY for the cluster if `current` configures a proxy."""
-        changes = dict(self.environment)
+        changes = {**self.environment, VARIABLE: " ".join(self.urls)}
         if not {"http_proxy", "https_proxy", "all_proxy"}.isdisjoint(map(str.lower, current)):
             host = urlsplit(self.endpoints_of(self.region)[0]).hostname
             for name, other in (("no_proxy", "NO_PROXY"), ("NO_PROXY", "no_proxy")):
@@ -52,17 +62,13 @@ class Addresses:
         return changes
 
 
-_CLOSED_PORT = "http://127.0.0.1:1"
 # Stands for a cluster that could not be started, so that requests fail instead of reaching AWS.
 NOWHERE = Addresses(
     cluster_id="",
     region="",
     data_directory="",
-    environment={
-        **dict.fromkeys(("AWS_ENDPOINT_URL_DYNAMODB", "AWS_ENDPOINT_URL_DYNAMODB_STREAMS"), _CLOSED_PORT),
-        "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS": "false",
-    },
+    environment={**dict.fromkeys(ENDPOINT_VARIABLES, CLOSED_PORT), "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS": "false"},
     checks_signatures=False,
     zones={},
-    endpoints={"": [_CLOSED_PORT]},
+    endpoints={"": [CLOSED_PORT]},
 )

@@ -17,22 +17,35 @@ from typing import Any, Final
 import pytest
 
 from .lifecycle import Lifecycle
-from .options import Seed, read_ini, read_options, seed_of
+from .options import Seed, read_options, seed_of
 from .scopes import WideFixture
 
 FIXTURE: Final = "trizone_cluster"
 _PACKAGE_SET_UP: Final = re.compile(rb"\b(setup_module|setUpModule|teardown_module|tearDownModule)\b")
+# The lifecycle of an earlier `pytest.main`, which lasts until the next one or until the process exits
+_lingering: Final[list[Lifecycle]] = []
 
 
 class Hooks:
-    def __init__(self, config: pytest.Config, *, is_autouse: bool = False) -> None:
-        self._is_autouse = bool(read_ini(config, "trizone_autouse", pytest.UsageError)) or is_autouse
+    def __init__(self, config: pytest.Config) -> None:
+        self._is_autouse = False
         self._config = config
         self._wanted: dict[object, set[object]] | None = None
         self.lifecycle = Lifecycle(partial(read_options, config, os.environ), config.rootpath)
-        config.add_cleanup(self.lifecycle.close)
+        while _lingering:
+            _lingering.pop().close()
+        config.add_cleanup(self._end_run)
         with suppress(AttributeError):
             self._allow_wide_requests()
+
+    def use_cluster_everywhere(self) -> None:
+        """Give the cluster to each test that is not marked no_trizone, and to all code outside tests."""
+        self._is_autouse = True
+        self.lifecycle.cover_process(partial(seed_of, self._config, ()))
+
+    def _end_run(self) -> None:
+        if self.lifecycle.end_run():
+            _lingering.append(self.lifecycle)
 
     def _allow_wide_requests(self) -> None:
         """Let fixtures with a scope wider than a function request trizone_cluster, which is function-scoped.
@@ -141,7 +154,7 @@ class Hooks:
     @pytest.hookimpl(trylast=True)
     def pytest_sessionfinish(self) -> None:
         """After Ctrl-C, pytest tears the fixtures down just before this."""
-        self.lifecycle.close()
+        self.lifecycle.end_test()
 
 
 def add_last_requests(report: pytest.TestReport, lifecycle: Lifecycle) -> None:

@@ -3,10 +3,17 @@
 Invariant: while a test that uses the cluster or one of its fixtures runs, every DynamoDB request is sent to the
 cluster, even if the cluster has failed. An error in a hook around a fixture's setup is raised only when the test
 starts, because pytest cannot handle an error in that hook.
+
+If the whole suite uses the cluster, that also holds outside tests, until the process exits. Only the tests and fixtures
+that do without the cluster are then exempt.
 """
 
 from __future__ import annotations
 
+import atexit
+import os
+import sys
+import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
@@ -14,13 +21,16 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from .addresses import NOWHERE, Addresses
 from .callers import Callers
 from .environment import REGION_VARIABLES, Overlay, SetupOverlay
 from .errors import InvalidUsage, TrizoneError
+from .guard import Guard, is_called_by
 from .options import Options, Seed
 from .request_log import last_requests
 from .scopes import Scopes, WideFixture
 from .shared import SharedCluster
+from .startup.trizone_guard import refusal
 
 if TYPE_CHECKING:
     from .redirect import Redirect
@@ -33,6 +43,7 @@ class _Test:
     # Adds a line to the test's report.
     note: Callable[[str], None] = lambda _: None
     uses_cluster: bool = False
+    avoids_cluster: bool = False
     # Whether its wide fixtures are set up, except for those that it gets with getfixturevalue.
     has_started: bool = False
     noted_regions: set[str] = field(default_factory=set)
@@ -58,6 +69,14 @@ class Lifecycle:
         self._redirect: Redirect | None = None
         self._failure: TrizoneError | None = None
         self._has_run_a_test = False
+        self._guard = Guard(self._addresses, self._redirect_outside_tests, self._stop_redirecting)
+        # Held while the cluster is started or reset, which outside tests any thread can cause.
+        self._lock = threading.RLock()
+        self._process_id = os.getpid()
+        self._find_default_seed: Callable[[], Seed] = Seed
+        # Stands for the code that runs before the first test, whose changes last like those of a session fixture.
+        self._start_up: WideFixture | None = None
+        self._has_ended = False
 
     @cached_property
     def shared(self) -> SharedCluster:
@@ -65,15 +84,76 @@ class Lifecycle:
         return SharedCluster(self._read_options())
 
     def close(self) -> None:
+        self._guard.close()
+        self._guard.covers_process = False
+        self._stop()
+
+    def _stop(self) -> None:
         self.end_test()
-        self._update_redirect()
+        self._stop_redirecting()
         if "shared" in vars(self):
             self.shared.close()
+            self.shared.addresses = NOWHERE
+
+    # --- Outside tests
+
+    def cover_process(self, find_seed: Callable[[], Seed]) -> None:
+        """Keep DynamoDB requests from reaching AWS from now on, also outside tests."""
+        if not self._guard.covers_process:
+            self._guard.covers_process, self._find_default_seed = True, find_seed
+            self._start_up = WideFixture("the code before the first test", None, is_redirected=True)
+            self._guard.open()
+            # The project's handlers are registered later, and so run first. The guard remains for any others.
+            atexit.register(self._stop)
+            self._redirect_outside_tests()
+
+    def end_run(self) -> bool:
+        """Close, unless the cluster must last until the process exits. Returns whether it must."""
+        self._has_ended = True
+        # A test may run another pytest in its process.
+        if not self._guard.covers_process or is_called_by("_pytest.runner"):
+            self.close()
+        return self._guard.covers_process
+
+    def _addresses(self) -> Addresses:
+        return self.shared.addresses if "shared" in vars(self) else NOWHERE
+
+    def _redirect_outside_tests(self) -> None:
+        """Redirect the clients, if there can be any. If that fails, the guard refuses their requests."""
+        if self._guard.covers_process and self._redirect is None and "botocore.client" in sys.modules:
+            with self._lock, suppress(InvalidUsage):
+                if not self._guard.is_lifted:
+                    self._redirect = self._redirect or self.shared.redirect(self._on_request, self.callers)
+
+    def _start_for_request(self) -> None:
+        """Start the cluster for a request outside tests, or wait until a test has. Raises TrizoneError."""
+        __tracebackhide__ = True
+        with self._lock:
+            if not self.shared.has_connected and self._failure is None:
+                self._read_options_again()
+                # A running cluster may be in the middle of someone else's test.
+                if self.shared.options.connect or self._has_ended or os.getpid() != self._process_id:
+                    raise TrizoneError(refusal())
+                self._reset(self._find_default_seed())
+                if self._start_up is not None:
+                    self.scopes.fixtures.append(self._start_up)
+                    self._call_for(self._start_up, "watch", is_reset=True)
+            if self._redirect is not None:
+                self._redirect.renew(self.shared.addresses)
+
+    def _end_start_up(self) -> None:
+        with self._lock:
+            fixture, self._start_up = self._start_up, None
+            if fixture in self.scopes.fixtures:
+                self._capture(fixture)
+            if fixture is not None and "shared" in vars(self):
+                self._read_options_again()
 
     # --- Tests
 
     def begin_test(self, find_seed: Callable[[], Seed], note: Callable[[str], None]) -> None:
-        self._test = _Test(find_seed, note)
+        self._end_start_up()
+        self._test, self._failure = _Test(find_seed, note), None
 
     def use_cluster(self) -> None:
         """Mark the current test and the fixtures being set up as using the cluster. Raises TrizoneError."""
@@ -100,6 +180,7 @@ class Lifecycle:
 
     def avoid_cluster(self) -> None:
         """Stop redirecting clients for the current test, until it requests the cluster."""
+        self._test.avoids_cluster = True
         self._update_redirect()
 
     def start_test(self) -> None:
@@ -144,7 +225,7 @@ class Lifecycle:
         self._test, self._failure = _Test(), None
         # A timeout or Ctrl-C may have ended a wait for the cluster.
         self._running, self._setting_up = [], []
-        if any(one.is_redirected for one in self.scopes.fixtures):
+        if not self._guard.covers_process and any(one.is_redirected for one in self.scopes.fixtures):
             # Keep redirecting, because the threads of wide fixtures may send requests before the next test begins.
             self._restore_environment()
         else:
@@ -258,7 +339,8 @@ class Lifecycle:
 
     def _reset(self, seed: Seed) -> None:
         self.scopes.note_test()
-        self._attempt(lambda: self.shared.reset(seed, self.scopes.layers))
+        with self._lock:
+            self._attempt(lambda: self.shared.reset(seed, self.scopes.layers))
         if self._failure is None:
             self.scopes.note_reset()
 
@@ -284,20 +366,34 @@ class Lifecycle:
         """Start or stop redirecting clients, depending on whether the code that runs next uses the cluster."""
         self._restore_environment()
         if self._running[-1].is_redirected if self._running else self._test.uses_cluster:
+            self._guard.open()
+            self._guard.lift(False)
             kept = {name for one in self.scopes.fixtures for name in one.variables & REGION_VARIABLES}
             kept |= self._running[-1].variables if self._running else set()
-            if self._redirect is None:
-                self._redirect = self.shared.redirect(self._on_request, self.callers)
-            else:
-                self._redirect.renew(self.shared.addresses)
+            with self._lock:
+                if self._redirect is None:
+                    self._redirect = self.shared.redirect(self._on_request, self.callers)
+                else:
+                    self._redirect.renew(self.shared.addresses)
             values = {name: one for name, one in self.shared.variables().items() if name not in kept}
             self._overlay = SetupOverlay(values) if self._setting_up else Overlay(values)
-        elif self._redirect is not None:
+        elif self._running or self._test.avoids_cluster or not self._guard.covers_process:
+            with self._lock:
+                self._guard.lift(True)
+                self._stop_redirecting()
+        else:
+            self._guard.lift(False)
+            self._redirect_outside_tests()
+
+    def _stop_redirecting(self) -> None:
+        if self._redirect is not None:
             self._redirect.close()
             self._redirect = None
 
     def _on_request(self, region: str) -> None:
         __tracebackhide__ = True
+        if self._guard.covers_process and self._redirect is not None and not self._redirect.has_cluster:
+            self._start_for_request()
         self.check_cluster()
         for fixture in self._setting_up:
             fixture.has_sent_requests = True

@@ -32,7 +32,7 @@ from botocore.httpsession import URLLib3Session  # type: ignore[import-untyped]
 from botocore.session import Session  # type: ignore[import-untyped]
 from urllib3.exceptions import ConnectTimeoutError, NewConnectionError
 
-from .addresses import Addresses
+from .addresses import NOWHERE, Addresses
 from .callers import CALLER_HEADER, INVOCATION_ID, Callers
 from .clients import installed, is_botocore_before
 from .races.stepping import CURRENT, complete
@@ -117,6 +117,10 @@ class Redirect:
         except BaseException:
             self._patches.undo()
             raise
+
+    @property
+    def has_cluster(self) -> bool:
+        return self._addresses is not NOWHERE
 
     def renew(self, addresses: Addresses) -> None:
         """Switch to `addresses` without unpatching, so that no thread's request can escape to AWS."""
@@ -261,7 +265,7 @@ class Redirect:
         return self._is_endpoint(getattr(client.meta, "trizone_given_endpoint", ""))
 
     def _is_endpoint(self, url: str) -> bool:
-        return any(url in endpoints for endpoints in self._addresses.endpoints.values())
+        return url in self._addresses.urls
 
     def _keeps_credentials(self, client: Any) -> bool:
         if not self._addresses.checks_signatures:
