@@ -1,6 +1,8 @@
 // The jest environment. Jest loads it once for each worker and outside the sandbox of the test files, so it can own the
 // worker's cluster, and neither fake timers nor hook timeouts apply to it.
 
+require("./lib/guard.js");
+const { TrizoneError } = require("./lib/errors.js");
 const { withExploration } = require("./lib/exploring.js");
 const { NodeEnvironment, version } = require("./lib/node-environment.js");
 const { settingsOf } = require("./lib/options.js");
@@ -23,6 +25,13 @@ const withSession = (Base) =>
     constructor(config, context) {
       if (!config.projectConfig) throw new Error("trizone-test/jest needs jest 28 or later");
       const { rootDir, testEnvironmentOptions } = config.projectConfig;
+      const scripts = [config.globalConfig, config.projectConfig].flatMap(
+        (one) => one?.globalSetup ?? one?.globalTeardown ?? [],
+      );
+      if (scripts.length && !process.env.TRIZONE_JEST_PRESET) {
+        const hint = 'set preset to "trizone-test", or call require("trizone-test/jest-preset") in the configuration';
+        throw new TrizoneError(`jest runs ${scripts[0]} without Trizone, so its requests can reach AWS`, hint);
+      }
       const entries = Object.entries(testEnvironmentOptions);
       /** @param {boolean} isInherited */
       const part = (isInherited) => Object.fromEntries(entries.filter(([k]) => INHERITED.includes(k) === isInherited));

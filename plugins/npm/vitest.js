@@ -9,6 +9,11 @@ const { json } = require("node:stream/consumers");
 const { checkOptions } = require("./lib/options.js");
 const { Server } = require("./lib/server.js");
 
+// The same configuration file may also serve `vite build`.
+const isTesting = () => Boolean(process.env.VITEST);
+// The rest of that file runs next, and may already send requests.
+if (isTesting()) require("./lib/guard.js");
+
 /** @typedef {Map<string, InstanceType<typeof Server>>} Servers by worker */
 
 /** @param {Servers} servers @returns {Promise<[http.Server, string]>} */
@@ -40,8 +45,7 @@ function trizone(options = {}) {
   const listeners = [];
   return {
     name: "trizone",
-    // The same configuration file may also serve `vite build`.
-    apply: () => Boolean(process.env.VITEST),
+    apply: isTesting,
     /** @param {any} config */
     async config(config) {
       const [listener, owner] = await serve(servers);

@@ -1,5 +1,7 @@
 // Replaces the preset @shelf/jest-dynamodb.
 
+require("../jest-preset.js");
+
 module.exports = {
   globalSetup: require.resolve("./setup.js"),
   globalTeardown: require.resolve("./teardown.js"),

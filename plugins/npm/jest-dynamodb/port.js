@@ -43,6 +43,7 @@ class Port {
       AWS_ENDPOINT_URL_DYNAMODB: this.url,
       AWS_ENDPOINT_URL_DYNAMODB_STREAMS: this.url,
       AWS_IGNORE_CONFIGURED_ENDPOINT_URLS: "false",
+      TRIZONE_TEST_ENDPOINTS: new URL(this.url).origin,
       AWS_REGION: this.region,
       AWS_ACCESS_KEY_ID: this.key,
       AWS_SECRET_ACCESS_KEY: "fakeSecretAccessKey",

@@ -45,7 +45,7 @@ module.exports = async (_, project) => {
       await server.stop();
     }
   }
-  await port.join(tables);
   const restore = setEnvironment(process.env, port.variables, [port.address.host]);
   setTeardown(() => port.leave().finally(restore));
+  await port.join(tables);
 };

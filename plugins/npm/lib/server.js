@@ -16,7 +16,9 @@ const INSTALL =
 
 /** @param {string[]} flags */
 function start(flags) {
-  const child = spawn("trizone", ["test-cluster", ...flags], { windowsHide: true });
+  // The cluster sets the endpoint for its own children, such as the functions of triggers.
+  const env = { ...process.env, NO_TRIZONE: "1" };
+  const child = spawn("trizone", ["test-cluster", ...flags], { windowsHide: true, env });
   /** @type {any[]} */
   const handles = [child, child.stdin, child.stdout, child.stderr];
   const closed = new Promise((resolve) => child.on("close", resolve));

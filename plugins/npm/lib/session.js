@@ -182,7 +182,10 @@ class Session {
     // Lock even a cluster that this plugin started, in case a framework gives two workers the same id.
     this.#unlock = await this.control.lock();
     this.description = await this.control.call("describe", { region, endpoints, ...needs });
-    const variables = { ...this.description.environment };
+    const { endpoints: urls, environment } = this.description;
+    const ordered = new Set([urls[this.description.region] ?? [], ...Object.values(urls)].flat());
+    /** @type {Description["environment"]} */
+    const variables = { ...environment, TRIZONE_TEST_ENDPOINTS: [...ordered].join(" ") };
     if (connect) {
       // These paths are on the cluster's machine.
       for (const name of ["AWS_CA_BUNDLE", "NODE_EXTRA_CA_CERTS"]) variables[name] &&= caFile ?? null;

@@ -5,6 +5,7 @@ import * as vitest from "vitest";
 
 // Vite must not transform the CommonJS modules, which it would if this package is linked.
 const load = createRequire(import.meta.url);
+load("./guard.js");
 const { Control } = /** @type {typeof import("./control.js")} */ (load("./control.js"));
 const exploring = /** @type {typeof import("./exploring.js")} */ (load("./exploring.js"));
 const { settingsOf } = /** @type {typeof import("./options.js")} */ (load("./options.js"));
