@@ -256,7 +256,7 @@ class ClusterFolder:
                 hint=f"start one with `{TRIZONE} up{self.option}`, or specify its directory with --data",
             )
         stored = read_settings(self.settings_path, is_resolved=True)
-        return with_own_secrets(with_own_nodes(stored, self.path), self.path)
+        return with_own_secrets(with_own_nodes(stored, self.path), self.path, (self.regions_root or self).path)
 
     def members(self) -> Members:
         """Read the record of the nodes and routers that were added or removed. Raises CommandError."""
@@ -413,9 +413,7 @@ class ClusterFolder:
             if not self.founding_settings().fault_injection.enabled:
                 raise CommandError("fault injection is off", hint=hint) from error
             cause = error.strerror if isinstance(error, OSError) else error
-            raise CommandError(
-                f"no usable fault token in {token_path(self.path).parent}: {cause}", hint=hint
-            ) from error
+            raise CommandError(f"no usable fault token for {self.path}: {cause}", hint=hint) from error
 
     def set_data_aside(self, data_folder: str, wall_ms: int) -> Path | None:
         """Rename a node's data directory so that the node starts empty. Returns the new path, or None without data.

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import yaml
 
-from local.settings.security import with_moved_paths
+from local.settings.security import DEFAULT_PATHS, with_moved_paths
 from runtime.files import write_atomically
 from runtime.root_key import root_key_path
 from runtime.secrets_record import read_record
@@ -32,9 +32,18 @@ def secrets_path(data: Path) -> Path:
     return root_key_path().with_name(f"{data.name}-{hashlib.sha256(bytes(data)).hexdigest()[:12]}.secrets")
 
 
-def with_own_secrets(stored: ClusterSettings, data: Path) -> ClusterSettings:
-    """Return the settings that are `stored` in `data` with its secrets, and without paths to those of its original."""
-    record = read_record(data)
-    if record is not None and Path(record.data) != data:
-        return with_moved_paths(stored, {Path(record.directory): secrets_path(data.parent if record.region else data)})
-    return revealed(stored, data)
+def with_own_secrets(stored: ClusterSettings, data: Path, root: Path) -> ClusterSettings:
+    """Return the settings that are `stored` in `data` with its secrets, and without paths to those of its original.
+
+    `root` is the top directory of several regions, or else `data`.
+    """
+    moves = {}
+    if (record := read_record(data)) and Path(record.data) != data:
+        moves[Path(record.directory)] = secrets_path(root)
+    # Earlier releases kept these files in the data directory.
+    for key, inside in DEFAULT_PATHS.items():
+        if (path := getattr(stored.security, key)).endswith(f"/{inside}") and os.path.exists(root / inside):
+            original = Path(path).parents[1]
+            if os.path.exists(original / "lock") or not os.path.exists(original):
+                moves[Path(path)] = root / inside
+    return revealed(with_moved_paths(stored, moves), data)

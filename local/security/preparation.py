@@ -18,7 +18,7 @@ from local.base.invocation import TRIZONE
 from local.data_dir.folder import ClusterFolder
 from local.data_dir.member_record import local_nodes
 from local.security.credentials import read_accounts
-from local.settings.security import DEFAULT_PATHS, LINK_PATHS, changed_paths
+from local.settings.security import LINK_PATHS, changed_paths
 from runtime.files import read_limited, write_atomically
 from topology.settings.certificates import certificates_of, operator_certificates
 from topology.settings.cluster import ClusterSettings
@@ -29,16 +29,8 @@ from wire.tls_roles import NODE, ROUTER
 
 
 def last_security(folder: ClusterFolder) -> SecuritySettings | None:
-    """Return the last run's security settings, with paths corrected if the directory was moved or copied."""
-    if not folder.exists:
-        return None
-    security, data = folder.founding_settings().security, (folder.regions_root or folder).path
-    inside = {
-        key: str(data / path)
-        for key, path in DEFAULT_PATHS.items()
-        if getattr(security, key).endswith(f"/{path}") and os.path.exists(data / path)
-    }
-    return security.model_copy(update=inside)
+    """Return the last run's security settings, or None for a new directory."""
+    return folder.founding_settings().security if folder.exists else None
 
 
 def prepare_files(settings: ClusterSettings, *, creates: bool = False) -> None:

@@ -27,7 +27,7 @@ from typing import Final
 from local.base.errors import CommandError, usage_error
 from local.data_dir.folder import ClusterFolder
 from local.data_dir.stored_settings import secrets_path, write_settings
-from local.security.preparation import last_security, prepare_files
+from local.security.preparation import prepare_files
 from local.settings.security import DEFAULT_PATHS, SECURITY_DIRECTORY, is_secured, with_moved_paths
 from runtime.fault_token import TOKEN_FILE
 from runtime.files import write_atomically
@@ -70,10 +70,9 @@ def with_secrets_outside(
             if (path := getattr(settings.security, key)) and Path(path).resolve().is_relative_to(root.path):
                 problem = f"security.{key} is inside the data directory, so a copy of the data would include {path}"
                 raise usage_error(problem, f"move it out of {root.path}, and set security.{key} to its new path")
+        values = secret_values(settings)
         # The regions' token is generated again.
-        if lost := [
-            key for key, value in secret_values(settings).items() if value == HIDDEN and key != "regions.token"
-        ]:
+        if lost := [key for key in values if values[key] == HIDDEN and key != "regions.token"]:
             echo(f"warning: {', '.join(lost)} cannot be found in the secrets; pass your settings file with --config")
     return found
 
@@ -96,14 +95,10 @@ def move_files(root: ClusterFolder, echo: Echo) -> None:
     files = [file for file in files if not (before and file.resolve().is_relative_to(before.directory))]
     targets = {file: _copy(file, directory / file.relative_to(root.path / SECURITY_DIRECTORY), echo) for file in files}
     for folder in (folder for folder in _folders(root) if folder.exists):
-        settings = folder.founding_settings().model_copy(update={"security": last_security(folder)})
-        settings = with_moved_paths(settings, moves)
+        settings = with_moved_paths(folder.founding_settings(), moves)
         write_settings(folder.settings_path, settings)
-        if (
-            is_new
-            and before
-            and Path(settings.security.access_file or settings.security.certificates).is_relative_to(directory)
-        ):
+        paths = (Path(getattr(settings.security, key)) for key in DEFAULT_PATHS)
+        if is_new and before and any(path.is_relative_to(directory) for path in paths):
             prepare_files(folder.members().applied_to(settings), creates=True)
     for folder in _folders(root):
         known = read_record(folder.path)

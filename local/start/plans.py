@@ -135,7 +135,7 @@ def _in_region(name: str, settings: ClusterSettings, config: Path) -> ClusterSet
 
 
 def record_plan(
-    root: ClusterFolder, plan: StartPlan, options: StartOptions, claims: PortClaims, echo: Callable[[str], None] = print
+    root: ClusterFolder, plan: StartPlan, options: StartOptions, claims: PortClaims, echo: Callable[[str], None]
 ) -> dict[str, ClusterSettings]:
     """Choose the ports and write the resolved settings. The caller must hold the lock. Raises CommandError."""
     wanted = {name: with_faults(root.region(name), one, options) for name, one in plan.wanted.items()}

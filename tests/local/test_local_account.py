@@ -39,7 +39,7 @@ def prepared(
     folder.path.mkdir(exist_ok=True)
     options = StartOptions(http_port=FREE_PORT, account_id=account_id, regions=regions)
     with PortClaims() as claims:
-        record_plan(folder, plan_for(folder, options, load_settings(settings, "cluster.yaml")), options, claims)
+        record_plan(folder, plan_for(folder, options, load_settings(settings, "cluster.yaml")), options, claims, print)
     return folder
 
 

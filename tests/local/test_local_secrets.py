@@ -171,6 +171,15 @@ def test_copy_gets_its_own_credentials_and_leaves_the_originals_alone(data: Path
     assert files[data.with_name("data.secrets") / "certificates/ca.pem"] not in b"".join(contents(copy).values())
 
 
+def test_copy_from_the_previous_release_does_not_rotate_the_keys_of_its_original(data: Path) -> None:
+    prepare_as_the_previous_release(data)
+    (data / "lock").touch()
+    files, copy = contents(data), shutil.copytree(data, data.with_name("copy"))
+    assert run_trizone("certs", "renew", "--new-key", "--data", copy).code == 0
+    prepare(copy)
+    assert (contents(data), leaks(copy, secrets_of(copy))) == (files, [])
+
+
 def test_renamed_directory_keeps_its_secrets_even_if_a_new_cluster_has_taken_its_place(data: Path) -> None:
     prepare(data, SETTINGS, secure=True)
     secrets, renamed = secrets_of(data), data.rename(data.with_name("renamed"))

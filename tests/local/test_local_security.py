@@ -44,7 +44,7 @@ def prepare(directory: Path, text: str = "", secure: bool | None = None) -> Clus
     folder.create()
     options = StartOptions(config=directory / "cluster.yaml", http_port=FREE_PORT, secure=secure)
     with PortClaims() as claims:
-        record_plan(folder, plan_for(folder, options), options, claims)
+        record_plan(folder, plan_for(folder, options), options, claims, print)
     return folder.settings()
 
 
@@ -150,7 +150,7 @@ def test_automatically_chosen_http_port_avoids_privatelink_endpoint_ports(tmp_pa
     config.write_text(LINK % (first_choice, LINK_AUTHORITY))
     options = StartOptions(config=config, http_port=FREE_PORT, secure=True)
     with PortClaims() as claims:
-        (settings,) = record_plan(folder, plan_for(folder, options), options, claims).values()
+        (settings,) = record_plan(folder, plan_for(folder, options), options, claims, print).values()
     assert settings.routers[0].http_port != settings.private_links[0].http_port == first_choice
 
 

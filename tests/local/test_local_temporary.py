@@ -76,7 +76,7 @@ def test_function_handler_paths_are_resolved_relative_to_the_settings_file(tmp_p
     folder, options = ClusterFolder(tmp_path / "data"), StartOptions(config=tmp_path / "c.yaml", http_port=0)
     folder.path.mkdir()
     with PortClaims() as claims:
-        record_plan(folder, plan_for(folder, options, settings), options, claims)
+        record_plan(folder, plan_for(folder, options, settings), options, claims, print)
     assert Names(settings, folder.path).function("count").target == f"{tmp_path.resolve()}/count.py:handler"
 
 
