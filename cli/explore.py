@@ -13,6 +13,7 @@ from typing import Annotated, Final
 import typer
 from pytest_trizone.errors import InvalidUsage
 from pytest_trizone.explore.injections import KINDS, REPEAT
+from pytest_trizone.explore.outside import Gate
 from pytest_trizone.explore.progress import Heartbeat
 from pytest_trizone.explore.report import ACCEPTED_FILE, Report, read_accepted, require_writable
 from pytest_trizone.explore.runs import Run
@@ -21,6 +22,7 @@ from cli.console import note, say
 from cli.run import cluster_for_command
 from cli.start_options import (
     AccountOption,
+    AllowHostsOption,
     OtherServicesOption,
     PartitionsOption,
     RegionsOption,
@@ -31,7 +33,7 @@ from cli.start_options import (
     TemporarySecureOption,
 )
 from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError, unknown_choice
-from local.explore.running import QuietCommand, Session, run_of, set_up_problem
+from local.explore.running import QuietCommand, Session, open_gate, require_all_hosts, run_of, set_up_problem
 from local.explore.search import DEFAULT_KINDS, OutOfTime, Search, Sweep
 from local.explore.suites import JavaScriptSuite
 from local.start.options import FREE_PORT, StartOptions, joined_regions
@@ -45,6 +47,10 @@ TIME_LIMIT_FACTOR: Final = 5
 TIME_LIMIT_MARGIN_S: Final = 60.0
 OUTPUT_LINES_SHOWN: Final = 30
 _KINDS: Final = (*KINDS, REPEAT)
+_FaultOption = Annotated[
+    list[str] | None,
+    typer.Option(metavar="KIND", help="Fault to try, or `repeat` for races and crashes. Can be repeated."),
+]
 
 
 def explore(
@@ -59,10 +65,8 @@ def explore(
     regions: RegionsOption = None,
     secure: TemporarySecureOption = False,
     other_services: OtherServicesOption = None,
-    fault: Annotated[
-        list[str] | None,
-        typer.Option(metavar="KIND", help="Fault to try, or `repeat` for races and crashes. Can be repeated."),
-    ] = None,
+    allow_hosts: AllowHostsOption = None,
+    fault: _FaultOption = None,
     budget: Annotated[
         float | None, typer.Option(metavar="SECONDS", min=0.001, help="Start no further rerun after this time.")
     ] = None,
@@ -76,10 +80,11 @@ def explore(
 
     The command gets a temporary cluster, as with `trizone run`, and must pass without faults.
     A vitest or jest suite that uses trizone-test is explored test by test. For pytest, use `pytest --trizone-explore`.
+    Tests that send messages off this machine are left out. Any other command needs --allow-hosts='*'.
     The exit status is 1 if there are findings, or if the exploration was blind.
 
     Example: trizone explore -- npm test
-    Example: trizone explore --seed template.yaml -- go test -count=1 ./...
+    Example: trizone explore --seed template.yaml --allow-hosts='*' -- go test -count=1 ./...
     """
     require_program(command[0])
     if unknown := [kind for kind in fault or () if kind not in _KINDS]:
@@ -99,15 +104,16 @@ def explore(
         for file in filter(None, (json_file, junit)):
             require_writable(file)
         with (
+            closing(open_gate(allow_hosts or ())) as gate,
             cluster_for_command(options, context, FREE_PORT, other_services) as (cluster, environment),
-            closing(Session(environment)) as session,
+            closing(Session(environment, gate)) as session,
             cluster.stops.interrupting(),
             closing(_Progress()) as progress,
         ):
             runs = _Runs(session, command, cluster.folder.path.parent, budget, progress)
-            replay = partial(_replay_command, options, other_services, command)
-            with closing(JavaScriptSuite(report, runs.start, replay)) as suite:
-                first = runs.first(suite, report)
+            replay = partial(_replay_command, options, other_services, gate.configured, command)
+            with closing(JavaScriptSuite(report, gate, runs.start, replay)) as suite:
+                first = runs.first(suite, report, gate)
                 try:
                     runs.explore(suite, Search(report, runs.rerun, replay), first, fault, report)
                 finally:
@@ -146,7 +152,7 @@ class _Runs:
     def start(self, variables: Mapping[str, str]) -> QuietCommand:
         return QuietCommand(self._command, {**self._session.environment, **variables}, self._directory)
 
-    def first(self, suite: JavaScriptSuite, report: Report) -> Run:
+    def first(self, suite: JavaScriptSuite, report: Report, gate: Gate) -> Run:
         self._progress.show("running the command without faults")
         for watches in (True, False):
             with self._session.recording(None) as requests:
@@ -168,6 +174,8 @@ class _Runs:
         if not requests and not suite.requests:
             hint = "make it use the endpoint in AWS_ENDPOINT_URL, or pass its port as --http-port"
             raise CommandError("the command sent no request to the cluster", hint=hint)
+        if not suite.requests:
+            require_all_hosts(gate)
         self._limit_s += TIME_LIMIT_FACTOR * self._seconds
         self._started_s = SystemClock.monotonic()
         return run_of(requests, failure)
@@ -223,13 +231,15 @@ class _Progress:
             self._heartbeat.line = line
 
 
-def _replay_command(options: StartOptions, other_services: str | None, command: list[str], token: object) -> str:
+def _replay_command(
+    options: StartOptions, other_services: str | None, hosts: list[str], command: list[str], token: object
+) -> str:
     values = (
         *(("--seed", path) for path in options.seeds),
         *(("--seed-parameter", pair) for pair in options.seed_parameters),
         *(("--config", options.config), ("--http-port", options.http_port), ("--partitions", options.partitions)),
         *(("--account-id", options.account_id), ("--regions", options.regions), ("--other-services", other_services)),
-        ("--replay", token),
+        *(("--allow-hosts", ",".join(hosts)), ("--replay", token)),
     )
     words = [str(word) for pair in values if pair[1] for word in pair]
     return shlex.join(["trizone", "run", *words, *["--secure"] * bool(options.secure), "--", *command])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from typing import Annotated
 
 import typer
@@ -14,6 +14,7 @@ from cli.background import access_warnings
 from cli.console_link import console_link
 from cli.start_options import (
     AccountOption,
+    AllowHostsOption,
     ControlPortOption,
     DurabilityOption,
     OtherServicesOption,
@@ -28,6 +29,7 @@ from cli.start_options import (
     TemporarySecureOption,
     WriteErrorRateOption,
 )
+from local.base.errors import EXIT_USAGE, CommandError
 from local.control.access import control_variables
 from local.control.listening import control_process, listen
 from local.start.options import FREE_PORT, StartOptions, joined_regions
@@ -58,6 +60,7 @@ def run(
     replay: Annotated[
         str | None, typer.Option(metavar="TOKEN", help="Inject the fault of a finding of `trizone explore`.")
     ] = None,
+    allow_hosts: AllowHostsOption = None,
     quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Do not print the cluster's addresses.")] = False,
 ) -> None:
     """Run a command against a temporary cluster, and delete the cluster afterwards.
@@ -92,8 +95,11 @@ def run(
     if replay is not None:
         # This import is deferred, so that runs without --replay do not pay for it.
         from local.explore.replays import replaying
+        from local.explore.running import open_gate
 
-        run_it = replaying(replay, _note)
+        run_it = replaying(replay, context.with_resource(closing(open_gate(allow_hosts or ()))), _note)
+    elif allow_hosts:
+        raise CommandError("--allow-hosts requires --replay", hint="remove the option", exit_code=EXIT_USAGE)
     with cluster_for_command(options, context, control_port, other_services) as (cluster, environment):
         if not quiet:
             settings = cluster.folder.first_cluster().settings()

@@ -23,6 +23,10 @@ OtherServicesOption = Annotated[
     str | None,
     typer.Option(metavar="URL", callback=_checked_url, help="Send AWS services other than DynamoDB to this emulator."),
 ]
+AllowHostsOption = Annotated[
+    list[str] | None,
+    typer.Option(metavar="A,B", help="Hosts to which reruns and replays may send messages, or `*` for all."),
+]
 TemporaryConfigOption = Annotated[
     Path | None, typer.Option("--config", help="Settings file (default: the built-in settings).")
 ]

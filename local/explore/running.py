@@ -13,11 +13,12 @@ from pathlib import Path
 from typing import Any, Final
 
 from pytest_trizone.control import Control
-from pytest_trizone.errors import TrizoneError
+from pytest_trizone.errors import InvalidUsage, TrizoneError
+from pytest_trizone.explore.outside import Gate, hosts_in, own_hosts
 from pytest_trizone.explore.runs import Failure, Run, first_line
 from pytest_trizone.request_log import Request, requests_in
 
-from local.base.errors import CommandError
+from local.base.errors import EXIT_USAGE, CommandError
 from local.base.processes import ProcessTable, identify
 from local.control.access import URL_VARIABLE
 from local.data_dir.temporary import COMMAND, OWNER_VARIABLE, end_command, record_group
@@ -32,11 +33,28 @@ _ERROR: Final = re.compile(r"(Error|Exception)\w*'?( \[\w+\])?:|[Ee]rror:")
 _FAILED_TEST: Final = re.compile(r"\bFAIL|\bnot ok\b|[✕✖●]|\b[Ff]ail(ed|ure)\b")
 
 
+def open_gate(allow_hosts: Sequence[str]) -> Gate:
+    """Call it before the cluster starts, so that its stream functions get a firewall. Raises CommandError."""
+    try:
+        return Gate("--allow-hosts=", hosts_in(allow_hosts, "--allow-hosts"))
+    except InvalidUsage as error:
+        raise CommandError(str(error), hint="give the names as the report shows them", exit_code=EXIT_USAGE) from None
+
+
+def require_all_hosts(gate: Gate) -> None:
+    """Raise CommandError unless a command that reports no tests may send anywhere."""
+    if "*" not in gate.configured:
+        cause = "Trizone cannot see what this command sends to other hosts, and faults and reruns could multiply it"
+        hint = "if its mail, webhooks and other messages may be repeated, add --allow-hosts='*'"
+        raise CommandError(cause, hint=hint, exit_code=EXIT_USAGE)
+
+
 class Session:
     """The faults and the request log of a temporary cluster. Methods raise CommandError."""
 
-    def __init__(self, environment: Mapping[str, str]) -> None:
+    def __init__(self, environment: Mapping[str, str], gate: Gate) -> None:
         """`environment` holds the variables that connect a program to the cluster."""
+        gate.allow(own_hosts(environment))
         url = environment[URL_VARIABLE]
         self._control = Control(url, environment.get("AWS_CA_BUNDLE", ""))
         # Requests that the log had dropped before they were read.
@@ -47,6 +65,7 @@ class Session:
             # Trizone's test packages would otherwise start clusters of their own.
             "TRIZONE_CONNECT": url,
             "TRIZONE_EXPLORE_ROOT": os.getcwd(),
+            "npm_config_update_notifier": "false",
             "NODE_OPTIONS": f"{environment.get('NODE_OPTIONS', '')} {preload}".strip(),
         }
 

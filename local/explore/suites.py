@@ -16,6 +16,7 @@ from typing import Final
 from pytest_trizone.clients import Clients
 from pytest_trizone.errors import TrizoneError
 from pytest_trizone.explore.injections import Injection
+from pytest_trizone.explore.outside import SENDS_OUTSIDE, Gate
 from pytest_trizone.explore.planning import Trial, time_limits_s
 from pytest_trizone.explore.report import Report
 from pytest_trizone.explore.runs import Run
@@ -50,10 +51,15 @@ class JavaScriptSuite:
     """Call `record`, and then `explore` if the command has reported tests. Must be closed."""
 
     def __init__(
-        self, report: Report, start: Callable[[Mapping[str, str]], QuietCommand], replay: Callable[[str], str]
+        self,
+        report: Report,
+        gate: Gate,
+        start: Callable[[Mapping[str, str]], QuietCommand],
+        replay: Callable[[str], str],
     ) -> None:
         """`start` starts the command with further variables. `replay` returns the command that replays a token."""
         self._report = report
+        self._gate = gate
         self._start = start
         self._replay = replay
         self._suite = Suite(report, self)
@@ -61,6 +67,8 @@ class JavaScriptSuite:
         self._recorded: dict[str, _Recorded] = {}
         self._missing: set[str] = set()
         self._left_out: Counter[str] = Counter()
+        # The destinations of global set-ups, top levels of modules, and hooks of files
+        self._other_sends: set[str] = set()
         self.has_workers = False
         # The number of requests that reported tests have sent. Without any, the command is no suite.
         self.requests = 0
@@ -82,7 +90,9 @@ class JavaScriptSuite:
             started_s = SystemClock.monotonic()
             run = test.run(None)
             duration_s = SystemClock.monotonic() - started_s
-            test.release(None, shows_result=True)
+            # In a second call, the gate makes such a test fail.
+            test.release(None, shows_result=watches or SENDS_OUTSIDE not in run.obstacle)
+            self._other_sends |= test.earlier_sends
             self.has_workers, self.requests = True, self.requests + len(run.requests)
             # The framework's own retry of a test does not count.
             if not run.requests or test.name in seen:
@@ -103,6 +113,7 @@ class JavaScriptSuite:
         self._report.tests = len(self._recorded) if self.requests else None
         self._left_out += Counter({"tests that are concurrent or expected to fail": workers.unreported})
         result = command.wait(None)
+        self._other_sends |= self._gate.take(None)
         self.close()
         return result
 
@@ -120,6 +131,8 @@ class JavaScriptSuite:
 
         self._limit_s = limit_s
         self._report.left_out |= self._left_out
+        if self._other_sends:
+            self._report.leave_out(self._gate.refusal("second runs of code outside the tests", self._other_sends))
         self._suite.explore(has_time or (lambda: True), show, kinds, arrange)
         self._finish()
 
@@ -159,7 +172,8 @@ class JavaScriptSuite:
         self.close()
 
     def _launch(self, mode: str, wanted: Collection[str] | None, *, watches: bool) -> tuple[Workers, QuietCommand]:
-        workers = Workers(mode, self._clients, watches=watches, keeps_timeouts=mode == "record")
+        self._gate.take(None)
+        workers = Workers(mode, self._clients, self._gate, watches=watches, keeps_timeouts=mode == "record")
         self._command.callback(workers.close)
         command = self._command.enter_context(closing(self._start(workers.variables)))
         self._tests = self._command.enter_context(closing(workers.tests(wanted, command.is_running, self._limit_s)))

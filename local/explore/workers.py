@@ -30,6 +30,7 @@ from pytest_trizone.control import Control
 from pytest_trizone.errors import TrizoneError
 from pytest_trizone.explore.findings import Finding
 from pytest_trizone.explore.injections import Injection
+from pytest_trizone.explore.outside import Gate
 from pytest_trizone.explore.repeating import NOT_MADE_AGAIN, Repetition
 from pytest_trizone.explore.runs import Failure, Run
 from pytest_trizone.explore.window import Window
@@ -74,15 +75,18 @@ def _mark_as_own(request: Any, **_: object) -> None:
 class WaitingTest:
     """A test whose worker waits to be told how to run it."""
 
-    def __init__(self, name: str, channel: Channel, cluster: Cluster, *, is_isolated: bool) -> None:
+    def __init__(self, name: str, channel: Channel, cluster: Cluster, gate: Gate, *, is_isolated: bool) -> None:
         """`is_isolated` says whether the cluster is reset before each test."""
         self.name = name
         # Whether the test has sent a request while timers were fake, and whether its worker is beyond use
         self.has_fake_timers = self.is_lost = False
         # Of the last run, by Origin.step: the results of the calls that have read a page or sent a batch
         self.results: dict[tuple[str, ...], Json] = {}
+        # The destinations of code outside the test files, before the last run
+        self.earlier_sends: set[str] = set()
         self._channel = channel
         self._cluster = cluster
+        self._gate = gate
         self._is_isolated = is_isolated
         self._has_run = False
         self._tables: Tables | None = None
@@ -100,6 +104,11 @@ class WaitingTest:
 
     def run(self, injection: Injection | None, limit_s: float | None = None, call_limit_s: float = CALL_S_MAX) -> Run:
         """Run the test once. If its worker hangs or dies, that is the run's failure."""
+        self.earlier_sends = self._gate.take()
+        run = self._run(injection, limit_s, call_limit_s)
+        return self._gate.marked(run, self._gate.take(self.name.partition("::")[0]))
+
+    def _run(self, injection: Injection | None, limit_s: float | None, call_limit_s: float) -> Run:
         self._origins, self._window, self.results = {}, None, {}
         run = Run((), origins=self._origins)
         try:
@@ -209,14 +218,17 @@ class WaitingTest:
 class Workers:
     """The workers of one run of a test command. Must be closed."""
 
-    def __init__(self, mode: str, clients: Clients, *, watches: bool, keeps_timeouts: bool) -> None:
+    def __init__(self, mode: str, clients: Clients, gate: Gate, *, watches: bool, keeps_timeouts: bool) -> None:
         """`mode` is "record" for the first run, "explore" for reruns, or "replay".
 
         Only a worker that `watches` marks the calls in test code, and observes the use of responses.
         """
         self._listener = Listener()
+        self._gate = gate
+        gate.block(blocks=mode != "record" or not watches)
         self._clients = clients
         settings = {"module": str(_MODULE), "address": self._listener.address, "testPath": TEST_PATH.pattern}
+        settings["firewall"] = str(_MODULE.with_name("firewall.js"))
         options = {"mode": mode, "watches": watches, "keepsTimeouts": keeps_timeouts}
         # The command's environment needs these.
         self.variables = {"TRIZONE_EXPLORER": json.dumps(settings | options)}
@@ -243,7 +255,7 @@ class Workers:
                     test = None
                     while test is None or not test.is_lost:
                         name = channel.receive(limit_s)["name"]
-                        test = WaitingTest(name, channel, cluster, is_isolated=file["isIsolated"])
+                        test = WaitingTest(name, channel, cluster, self._gate, is_isolated=file["isIsolated"])
                         if wanted is None or name in wanted:
                             yield test
                         else:

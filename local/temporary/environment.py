@@ -53,7 +53,7 @@ def with_other_services(environment: Mapping[str, str], inherited: Mapping[str, 
 
     The emulator there may check the key in `inherited`, so that key is kept unless the cluster checks it too.
     """
-    result = {**environment, "AWS_ENDPOINT_URL": url}
+    result = {**environment, "AWS_ENDPOINT_URL": url, "TRIZONE_OTHER_SERVICES": url}
     if result["AWS_SECRET_ACCESS_KEY"] == ANY_KEY.secret and all(map(inherited.get, _CREDENTIALS)):
         result |= {name: inherited[name] for name in _CREDENTIALS}
     return _without_proxy(result, urlsplit(url).hostname or "")

@@ -16,6 +16,7 @@ import inspect
 import json
 import logging
 import os
+import runpy
 import sys
 import time
 import traceback
@@ -281,6 +282,9 @@ def main() -> None:
         responses.flush()
 
     _set_up_interpreter(settings["sdk"])
+    if gate := os.environ.get("TRIZONE_GATE"):
+        # An exploration has started the cluster, and its reruns must not repeat the function's messages.
+        runpy.run_path(f"{gate}/firewall.py")["Firewall"](gate)
     if settings.get("calling_lines"):
         sys.meta_path.insert(0, _CallingLines(settings["root"]))
     log_handler = _set_up_logging()

@@ -251,7 +251,9 @@ def test_explore_command_reruns_a_nodejs_script_with_faults_and_reports_its_erro
           .then(({ Attributes }) => require("node:assert").equal(Attributes.n.N, "5"));
         """
     )
-    ended, report = explore(project, "--seed=seed", "--other-services=http://127.0.0.1:9", "--", "node", "pay.cjs")
+    ended, report = explore(
+        project, "--seed=seed", "--other-services=http://127.0.0.1:9", "--allow-hosts=*", "--", "node", "pay.cjs"
+    )
     (finding,) = report["results"]
     assert (ended.returncode, report["tests"], report["reruns"], finding["line"]) == (1, None, 1, "pay.cjs:5")
     assert finding["symptom"] == "the command exited with status 1: AssertionError [ERR_ASSERTION]: '10' == '5'"

@@ -8,6 +8,7 @@ const { randomUUID } = require("node:crypto");
 const { writeSync } = require("node:fs");
 const Module = require("node:module");
 const { types } = require("node:util");
+require("./firewall.js");
 const { currentStack } = require("./stacks.js");
 
 // Holds the stack of the application while the SDK v3 is running.

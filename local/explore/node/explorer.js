@@ -9,6 +9,7 @@ const { hooks, isInSdk, reportRunner, reportSetUp } = require("./callers.js");
 const { Call, hookFor } = require("./calls.js");
 const { Channel, NEVER } = require("./channel.js");
 const { Exchange } = require("./exchanges.js");
+const { place } = require("./firewall.js");
 const { HOOK, instrument, interceptCompilers } = require("./instrumenting.js");
 const { forgetMocks } = require("./outgoing.js");
 const { watchServers } = require("./serving.js");
@@ -25,6 +26,8 @@ const UNAWAITED_MS_MAX = 2_000;
 
 // What is known about the running test
 let test;
+// The test file that has a FileExplorer
+let openFile;
 // The runner's test files, whatever their names, and the test code that has been compiled
 const [testFiles, instrumented] = [new Set(), new Set()];
 const isTest = (file) => TEST_PATH.test(file) || testFiles.has(file);
@@ -34,6 +37,8 @@ const delivery = new AsyncLocalStorage();
 
 // Vitest creates its FileExplorer only after it has loaded the file.
 prepare(globalThis);
+place.isInTest = () => Boolean(test);
+place.file = () => (test ? "" : (openFile ?? ownPath(vitestWorker()?.filepath)));
 watchServers(onCall, (handle) => delivery.run(true, handle));
 keepTraces(() => Call.current && !isInSdk() && Call.current.traces++ < TRACES_MAX);
 interceptCompilers((code, filename) => {
@@ -122,6 +127,7 @@ class FileExplorer {
   constructor(file, global, session) {
     [this.#file, this.#global, this.#session] = [ownPath(file), global, session];
     testFiles.add(this.#file);
+    openFile = this.#file;
     prepare(global);
   }
 
@@ -190,6 +196,7 @@ class FileExplorer {
 
   close() {
     this.#isClosed = true;
+    openFile = undefined;
     this.#channel?.close();
     hooks.onOperation = undefined;
     forgetMocks();

@@ -159,6 +159,9 @@ function guardChildren() {
 if (!Reflect.has(http, KEY)) {
   guardRequests();
   guardChildren();
+  // `trizone explore` preloads this, unless a script has replaced NODE_OPTIONS.
+  const { firewall } = JSON.parse(process.env.TRIZONE_EXPLORER || "{}");
+  if (firewall) require(firewall);
   syncBuiltinESMExports();
 }
 if (!Reflect.has(globalThis, KEY) && "fetch" in globalThis) guardFetch();

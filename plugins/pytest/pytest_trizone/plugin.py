@@ -40,6 +40,10 @@ def _start_early(config: Any) -> None:
     """Guard the process if the whole suite uses the cluster. pytest may not have parsed the flags yet."""
     words = [*config.invocation_params.args, *config.getini("addopts"), *os.getenv("PYTEST_ADDOPTS", "").split()]
     injects_faults = any(str(word).startswith(("--trizone-explore", "--trizone-replay")) for word in words)
+    if injects_faults:
+        from .explore.containment import start_firewall
+
+        start_firewall()
     # pytest_configure reports an invalid value.
     with suppress(InvalidUsage):
         if injects_faults or read_ini(config, "trizone_autouse"):

@@ -11,7 +11,7 @@ import shlex
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -25,8 +25,10 @@ from ..hooks import add_last_requests
 from ..lifecycle import Lifecycle
 from ..options import read_ini
 from ..races.race import CALL_S_MAX
+from .containment import Containment
 from .injections import Injection
 from .internals import forget_output, hiding_reports, require_internals, run_suite, tear_down
+from .outside import SENDS_OUTSIDE
 from .planning import time_limits_s
 from .progress import Heartbeat
 from .recording import Recording, time_limit
@@ -46,7 +48,9 @@ _NOT_REPLAYED: Final = ("--trizone-budget", "--trizone-json", "--trizone-junit",
 class _Recorder:
     """Gives each run of a test a Recording."""
 
-    def __init__(self, lifecycle: Lifecycle, injection: Injection | None = None) -> None:
+    def __init__(self, config: pytest.Config, lifecycle: Lifecycle, injection: Injection | None = None) -> None:
+        self._containment = Containment(config, lifecycle)
+        config.pluginmanager.register(self._containment, "trizone-containment")
         self._lifecycle = lifecycle
         self._injection = injection
         self._watcher = Watcher(lifecycle.callers)
@@ -100,6 +104,8 @@ class _Recorder:
         with time_limit(self._limit_s):
             yield
         self._is_in_call = False
+        # A teardown may close a connection that is visible only while it is open.
+        self._containment.sent()
 
     def _failed(self) -> None:
         """Runs before pytest reports that a test or one of its subtests has failed."""
@@ -111,14 +117,18 @@ class _Recorder:
 class Replay(_Recorder):
     """Runs the selected tests with one fault. A passing test is failed if the request log shows a bug."""
 
-    def pytest_runtest_protocol(self, item: pytest.Item) -> None:
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_runtest_protocol(self, item: pytest.Item) -> Iterator[None]:
         if self._injection and self._injection.repeats_call and not _allows_repeats(item):
             item.add_marker(pytest.mark.skip(reason="its calls must not be repeated"))
+        with self._containment.blocking():
+            yield
 
-    def _ended(self, item: pytest.Item, report: pytest.TestReport) -> None:  # noqa: ARG002
+    def _ended(self, item: pytest.Item, report: pytest.TestReport) -> None:
         assert self._injection is not None
-        run, ignores_assertions = self._recording.run, self._injection.ignores_assertions
-        if not report.passed and (not ignores_assertions or run.obstacle or report.skipped):
+        run = self._containment.marked(self._recording.run, item)
+        is_decided = not report.passed and (not self._injection.ignores_assertions or run.obstacle)
+        if report.skipped or (is_decided and SENDS_OUTSIDE not in run.obstacle):
             return
         problem = problem_of_replay(run, self._injection)
         if problem:
@@ -137,7 +147,7 @@ class Explorer(_Recorder):
     """Records the suite, then reruns its tests with faults. The constructor raises InvalidUsage."""
 
     def __init__(self, config: pytest.Config, lifecycle: Lifecycle) -> None:
-        super().__init__(lifecycle)
+        super().__init__(config, lifecycle)
         self._config = config
         given = config.getini("trizone_accepted")
         self._report = Report(read_accepted(config.rootpath / (given or ACCEPTED_FILE), may_be_missing=not given), 0)
@@ -167,10 +177,19 @@ class Explorer(_Recorder):
         if is_retrying and outcome.excinfo is None:
             self._unwatched.tests.add(item.nodeid)
             forget_output(item)
-            item.ihook.pytest_runtest_protocol(item=item, nextitem=nextitem)
+            # A teardown may have sent something after the failure.
+            with self._containment.blocking() if self._containment.sent() else nullcontext():
+                item.ihook.pytest_runtest_protocol(item=item, nextitem=nextitem)
+        elif not self._is_exploring and item.nodeid in self._first_runs:
+            run, duration_s = self._first_runs[item.nodeid]
+            self._first_runs[item.nodeid] = self._containment.marked(run, item), duration_s
 
     def _failed(self) -> None:
-        if self._watcher.has_watched and not (self._is_exploring or self._is_retrying):
+        if not self._watcher.has_watched or self._is_exploring or self._is_retrying:
+            return
+        if sent := self._containment.sent():
+            self._report.leave_out(self._containment.gate.refusal("unwatched second runs of failed tests", sent))
+        else:
             self._is_retrying = True
             self._hiding.enter_context(hiding_reports(self._config))
 
@@ -204,7 +223,7 @@ class Explorer(_Recorder):
             return budget_s is None or _monotonic() - started_s < budget_s
 
         try:
-            with hiding_reports(self._config), self._showing_progress() as show:
+            with self._containment.blocking(), hiding_reports(self._config), self._showing_progress() as show:
                 self._record(has_time)
                 self._suite.explore(has_time, show)
                 for item in session.items[:1]:
@@ -227,12 +246,14 @@ class Explorer(_Recorder):
     def rerun(self, test: str, injection: Injection | None) -> Run:
         item = self._tests[test][0]
         self._tear_down(item, item)
+        if refused := self._containment.unblockable():
+            return refused
         self._injection = injection
         self._limit_s, self._call_limit_s = time_limits_s(injection, self._tests[test][1])
         forget_output(item)
         # With its parent as the next item, pytest keeps the fixtures of wider scopes.
         self._config.hook.pytest_runtest_protocol(item=item, nextitem=item.parent)
-        return self._recording.run
+        return self._containment.marked(self._recording.run, item)
 
     def _tear_down(self, item: pytest.Item, following: pytest.Item | None) -> None:
         tear_down(item, following)
@@ -312,7 +333,7 @@ def hooks_for(config: pytest.Config, lifecycle: Lifecycle) -> Replay | Explorer:
         read_ini(config, name, pytest.UsageError)
     try:
         require_botocore(1, 33, 2)
-        return Explorer(config, lifecycle) if token is None else Replay(lifecycle, Injection.parse(token))
+        return Explorer(config, lifecycle) if token is None else Replay(config, lifecycle, Injection.parse(token))
     except ValueError as error:
         raise pytest.UsageError(f"--trizone-replay: {error}") from None
     except InvalidUsage as error:

@@ -7,6 +7,7 @@ from dataclasses import replace
 from .advice import results_without_faults
 from .findings import Verdict, labelled
 from .injections import LIMIT_BEFORE_FILTER, Injection
+from .outside import SENDS_OUTSIDE
 from .report import printable
 from .runs import Run
 from .verdicts import logged_findings
@@ -15,6 +16,8 @@ from .verdicts import logged_findings
 def problem_of_replay(run: Run, injection: Injection) -> str:
     """Return why a replay fails even if its test has passed, or "" if it does not."""
     run = replace(run, includes_helpers=True)
+    if SENDS_OUTSIDE in run.obstacle:
+        return f"{injection} cannot be evaluated, because Trizone blocks {run.obstacle}"
     if injection.repeats_call:
         if run.obstacle:
             return f"{injection} was left out ({run.obstacle}); explore the test again"

@@ -15,6 +15,7 @@ from typing import Protocol
 from ..request_log import Request
 from .findings import Finding, Problem, Verdict
 from .injections import AS_FAILED_CONDITION, EMPTY_PAGE, KINDS, LIMIT_BEFORE_FILTER, REPEAT, UNRELATED_ERROR, Injection
+from .outside import SENDS_OUTSIDE
 from .planning import Trial
 from .report import OUT_OF_TIME, Coverage, Report
 from .runs import CLUSTER_FAILED, DELIVERY, NOT_SET_UP, Run
@@ -108,6 +109,9 @@ class Suite:
 
     def _blindness(self, *, has_trials: bool, is_cut_short: bool) -> str | None:
         survey = self._survey
+        refusal = next((reason for reason in self._report.left_out if SENDS_OUTSIDE in reason), None)
+        if refusal and not (self._evaluated or is_cut_short):
+            return f"no rerun could be evaluated, and it left out {refusal}"
         if not self._order:
             return (
                 "no test both uses the cluster and passes without a fault. Make the tests pass without exploring first."

@@ -1,0 +1,1 @@
+module.exports = () => require("./shop.cjs").send("/global-setup");

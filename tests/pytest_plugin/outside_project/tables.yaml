@@ -1,0 +1,3 @@
+Resources:
+  Shop:
+    Type: AWS::Serverless::SimpleTable
