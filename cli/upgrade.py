@@ -135,7 +135,7 @@ def roll(context: typer.Context, data: DataOption = DEFAULT_FOLDER) -> None:
     require_root_key(folder, settings, settings.zones)
     require_files(settings, settings.zones)
     if is_secured(settings):
-        move_files(folder.regions_root or folder, say)
+        move_files(folder.regions_root or folder, settings, say)
     with StopRequests() as stops:
         cluster = Supervisor(folder, folder.settings(), stops, say, die_with_parent=False)
         RollingUpgrade(cluster, stops, say, folder.option, lost).run()

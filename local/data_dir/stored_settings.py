@@ -25,11 +25,14 @@ def write_settings(path: Path, settings: ClusterSettings) -> None:
     write_atomically(path, HEADER + text, mode=0o600 if secret_values(settings) else 0o644)
 
 
-def secrets_path(data: Path) -> Path:
+def secrets_path(data: Path, settings: ClusterSettings) -> Path:
     """Return the path for the secrets of a data directory: beside it if possible, and otherwise beside the root key."""
-    if os.access(data.parent, os.W_OK) and not data.is_mount():
+    root_key = root_key_path(settings.security.root_key_file)
+    # The parent of a mount point may not last as long as the data, for example in a container.
+    is_volume = data.is_mount() and os.access(next(filter(os.path.exists, root_key.parents)), os.W_OK)
+    if os.access(data.parent, os.W_OK) and not is_volume:
         return data.with_name(f"{data.name}.secrets")
-    return root_key_path().with_name(f"{data.name}-{hashlib.sha256(bytes(data)).hexdigest()[:12]}.secrets")
+    return root_key.with_name(f"{data.name}-{hashlib.sha256(bytes(data)).hexdigest()[:12]}.secrets")
 
 
 def with_own_secrets(stored: ClusterSettings, data: Path, root: Path) -> ClusterSettings:
@@ -39,7 +42,7 @@ def with_own_secrets(stored: ClusterSettings, data: Path, root: Path) -> Cluster
     """
     moves = {}
     if (record := read_record(data)) and Path(record.data) != data:
-        moves[Path(record.directory)] = secrets_path(root)
+        moves[Path(record.directory)] = secrets_path(root, stored)
     # Earlier releases kept these files in the data directory.
     for key, inside in DEFAULT_PATHS.items():
         if (path := getattr(stored.security, key)).endswith(f"/{inside}") and os.path.exists(root / inside):

@@ -55,7 +55,8 @@ def with_secrets_outside(
     """
     before = read_record(root.path)
     if is_stopped and (before or any(map(is_secured, wanted.values())) or any(_old_files(root))):
-        move_files(root, echo)
+        first = root.first_cluster()
+        move_files(root, first.founding_settings() if first.exists else next(iter(wanted.values())), echo)
         for folder in _folders(root):
             advance(folder, Stage.RESTARTED)
             advance(folder, Stage.COMPLETE)
@@ -77,9 +78,9 @@ def with_secrets_outside(
     return found
 
 
-def move_files(root: ClusterFolder, echo: Echo) -> None:
+def move_files(root: ClusterFolder, current: ClusterSettings, echo: Echo) -> None:
     """Move the access file and the certificates, leaving links for the running processes. Raises CommandError."""
-    before, directory = read_record(root.path), secrets_path(root.path)
+    before, directory = read_record(root.path), secrets_path(root.path, current)
     known_id = before.id if before else secrets.token_hex(16)
     if before and Path(before.data) == root.path and _belongs(Path(before.directory), known_id):
         directory = Path(before.directory)

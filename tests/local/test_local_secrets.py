@@ -15,7 +15,6 @@ from in_process_cli import run_trizone
 
 from local.base.errors import CommandError
 from local.data_dir.folder import ClusterFolder
-from local.security import secrets_directory
 from local.security.certificates import issue_link_client
 from local.security.credentials import ca_file_of, credentials_of, read_accounts
 from local.security.secrets_directory import advance, move_files
@@ -142,7 +141,7 @@ def test_rolling_upgrade_keeps_old_paths_until_all_regions_have_restarted_and_to
     prepare_as_the_previous_release(data, regions=REGIONS)
     root, secrets, files = ClusterFolder(data), secrets_of(data), contents(data / "security")
     east, west = root.regions().values()
-    move_files(root, print)
+    move_files(root, east.settings(), print)
     advance(east, Stage.RESTARTED)
     advance(west, Stage.COMPLETE)
     assert contents(data / "security") == files
@@ -214,8 +213,7 @@ def test_cluster_whose_secrets_are_lost_starts_with_new_ones_and_says_so(data: P
 
 def test_secrets_of_a_mount_point_are_beside_the_root_key(data: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Path, "is_mount", lambda path: path == data)
-    monkeypatch.setenv(secrets_directory.ROOT_KEY_VARIABLE, str(data.with_name("keys") / "root.key"))
-    prepare(data, SETTINGS, secure=True)
+    prepare(data, f"security: {{root_key_file: {data.with_name('keys') / 'root.key'}}}", secure=True)
     assert Path(ClusterFolder(data).settings().security.access_file).is_relative_to(data.with_name("keys"))
 
 
