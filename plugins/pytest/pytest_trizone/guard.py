@@ -40,6 +40,8 @@ class Guard:
         self.addresses, self.on_client, self.stop_redirecting = addresses, on_client, stop_redirecting
         self.covers_process = False
         self.is_lifted = False
+        # Why there can be no cluster
+        self.problem: str | None = None
 
     def open(self) -> None:
         if self not in guards:

@@ -120,10 +120,13 @@ class Lifecycle:
 
     def _redirect_outside_tests(self) -> None:
         """Redirect the clients, if there can be any. If that fails, the guard refuses their requests."""
-        if self._guard.covers_process and self._redirect is None and "botocore.client" in sys.modules:
-            with self._lock, suppress(InvalidUsage):
-                if not self._guard.is_lifted:
-                    self._redirect = self._redirect or self.shared.redirect(self._on_request, self.callers)
+        if self._guard.covers_process and "botocore.client" in sys.modules:
+            try:
+                with self._lock:
+                    if self._redirect is None and not self._guard.is_lifted:
+                        self._redirect = self.shared.redirect(self._on_request, self.callers)
+            except InvalidUsage as error:
+                self._guard.problem = str(error)
 
     def _start_for_request(self) -> None:
         """Start the cluster for a request outside tests, or wait until a test has. Raises TrizoneError."""

@@ -75,7 +75,7 @@ def _patch_requests(module: ModuleType) -> None:
         initialize(request, *more, **named)
         if str(request.headers.get("X-Amz-Target")).startswith("DynamoDB") and (allowed := endpoints()):
             if allowed == [CLOSED_PORT]:
-                raise RuntimeError(refusal())
+                raise RuntimeError((guards and guards[-1].problem) or refusal())
             if request.url.rstrip("/") not in allowed:
                 request.url = f"{allowed[0]}/"
 
