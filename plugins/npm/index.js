@@ -9,7 +9,7 @@ const { TrizoneError } = require("./lib/errors.js");
 function session() {
   const current = Reflect.get(globalThis, Symbol.for("trizone-test"));
   if (current) return current;
-  const hint = 'add trizone() of "trizone-test/vitest" to the plugins, or set testEnvironment to "trizone-test/jest"';
+  const hint = 'add trizone() of "trizone-test/vitest" to the plugins, or set jest\'s preset to "trizone-test"';
   throw new TrizoneError("this test file has no cluster", hint);
 }
 
