@@ -19,7 +19,8 @@ from router.counts import Counts
 from router.http.listener import HttpListener
 from router.http.refusals import wrong_port
 from router.http.responses import ResponseWriter
-from router.http.server import HttpServer
+from router.http.server import HealthSource, HttpServer
+from router.http.special import OriginCheck
 from router.regions.region_check import reject_remote_regions
 from router.rpc.region_streams import RegionStreams
 from router.rpc.server import RpcServer
@@ -110,10 +111,12 @@ class PortBuilder:
             counts=counts,
             clock=clock,
             responses=ResponseWriter(secrets.token_bytes(32), clock.wall_ms()),
-            ready=lambda: dispatcher.ready,
-            reaches_majority=lambda: dispatcher.reaches_majority,
-            write_check=core.write_check.run,
-            identity=(own.id, cluster_id),
+            health=HealthSource(
+                ready=lambda: dispatcher.ready,
+                reaches_majority=lambda: dispatcher.reaches_majority,
+                write_check=core.write_check.run,
+                identity=(own.id, cluster_id),
+            ),
             body_bytes_max=bytes_max,
             connections_max=connections_max,
             memory=core.memory,
@@ -126,7 +129,7 @@ class PortBuilder:
             shared_region=settings.shared_region,
             rejects_ping=settings.dynamodb_local.reject_ping,
             keeps_heads=self.request_log is not None,
-            allowed_origins=settings.security.origins,
+            origins=OriginCheck(settings.security.origins),
         )
         rpc = RpcServer(
             operations=operations,

@@ -158,7 +158,8 @@ class RequestReader:
             # A signature covers the normalized path, so that is the one to route by.
             path, mark, query = target.partition("?")
             self.path = f"{normalized_path(path)}{mark}{query}".encode("latin-1")
-        if headers.ORIGIN in head and (reason := self._server.origin_refusal(head[headers.ORIGIN])) is not None:
+        origin = head.get(headers.ORIGIN)
+        if origin is not None and (reason := self._server.origins.refusal(origin, self._server.now_s)) is not None:
             # Without CORS headers, the page cannot read the response either.
             del head[headers.ORIGIN]
             self._stop(403, error_body(DynamoError("AccessDeniedException", reason)))

@@ -7,11 +7,10 @@ callback per event loop turn flushes all responses.
 from __future__ import annotations
 
 import asyncio
-import math
 from collections import deque
 from collections.abc import Callable
 from functools import partial
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from access.callers import NOBODY, UNRESTRICTED, Caller
 from dynamo.errors import DynamoError, internal_server_error
@@ -28,9 +27,10 @@ from router.http.codings import decompress, request_codings
 from router.http.exchange import Exchange
 from router.http.protocol import HttpConnection
 from router.http.responses import TEXT_TYPE, XML_TYPE, ResponseWriter
+from router.http.special import OriginCheck
 from router.operations.call import Call
 from router.operations.registry import CORE_OPERATIONS
-from runtime import compiled, origins
+from runtime import compiled
 from runtime.clock import Clock
 from runtime.compression import TooLarge
 from runtime.logs import get_logger
@@ -40,7 +40,6 @@ from wire.router_health import HEALTH_PATH, NO_CATALOG, STOPPING, RouterHealth
 
 log = get_logger()
 
-_ORIGIN_LOG_INTERVAL_S: Final = 10.0
 # The operations that a single node serves.
 _TRACED_METRICS: Final = frozenset(
     CORE_OPERATIONS.metric_names.index(name) for name in ("GetItem", "PutItem", "UpdateItem", "DeleteItem", "Query")
@@ -63,19 +62,27 @@ class Hold(Protocol):
     def holds_response(self, exchange: Exchange) -> bool: ...
 
 
+class HealthSource(NamedTuple):
+    """What the health checks report."""
+
+    ready: Callable[[], bool]
+    reaches_majority: Callable[[], bool]
+    # Calls back with the reason why writes fail, or with "".
+    write_check: Callable[[Callable[[str], None]], None]
+    # The router's id and the cluster's.
+    identity: tuple[str, str]
+
+
 class HttpServer:
     """Admits connections and dispatches their complete requests to the operations.
 
-    - `ready`, `reaches_majority` and `write_check` back the health checks. `write_check` calls back with the reason why
-      writes fail, or with "".
-    - `identity` is (router id, cluster id).
     - `sdk_address` is reported to SDK clients that connect to this port by mistake.
     - `responding_node` returns the node whose result is being handled, such as `n1;az-a`, for traced responses.
     - `rest` is offered requests for other paths or services, with method and path. It returns whether it will respond.
     - `gate` checks signatures. Without one, every request is accepted. `rate_limit` is set for a private link.
     - `shared_region` and `rejects_ping` come from the `dynamodb_local` section of the settings.
     - `keeps_heads` makes exchanges keep their header lines for the request log.
-    - `allowed_origins` are the web pages that may send requests, besides those on this machine.
+    - `origins` decides which web pages may send requests. By default, only those on this machine may.
     """
 
     def __init__(
@@ -85,10 +92,7 @@ class HttpServer:
         counts: Counts,
         clock: Clock,
         responses: ResponseWriter,
-        ready: Callable[[], bool],
-        reaches_majority: Callable[[], bool],
-        write_check: Callable[[Callable[[str], None]], None],
-        identity: tuple[str, str],
+        health: HealthSource,
         body_bytes_max: int,
         connections_max: int,
         memory: MemoryBudget | None = None,
@@ -101,10 +105,9 @@ class HttpServer:
         shared_region: str = "",
         rejects_ping: bool = False,
         keeps_heads: bool = False,
-        allowed_origins: tuple[str, ...] = (),
+        origins: OriginCheck | None = None,
     ) -> None:
-        self._allowed_origins = allowed_origins
-        self._origin_logged_at_s = -math.inf
+        self.origins = origins or OriginCheck(())
         self.keeps_heads = keeps_heads
         self.shared_region = shared_region
         self._rejects_ping = rejects_ping
@@ -124,10 +127,7 @@ class HttpServer:
         self.sdk_address = sdk_address
         self._clock = clock
         self._operations = operations
-        self._ready = ready
-        self._reaches_majority = reaches_majority
-        self._write_check = write_check
-        self._identity = identity
+        self._health = health
         self._responding_node = responding_node
         self._connections_max = connections_max
         self._memory = MemoryBudget(2 * limits.BODY_BYTES_BUFFERED_MAX) if memory is None else memory
@@ -151,14 +151,6 @@ class HttpServer:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._drained: asyncio.Event | None = None
         self._draining = self._shedding = False
-
-    def origin_refusal(self, origin: bytes) -> str | None:
-        """Return why a web page's request is refused, if it is. Also log it, because browsers hide the response."""
-        reason = origins.refusal(origin.decode("latin-1"), self._allowed_origins)
-        if reason is not None and self.now_s >= self._origin_logged_at_s + _ORIGIN_LOG_INTERVAL_S:
-            self._origin_logged_at_s = self.now_s
-            log.warning("origin_refused", reason=reason)
-        return reason
 
     # --- lifecycle -------------------------------------------------------------------------------------------------
 
@@ -410,24 +402,25 @@ class HttpServer:
 
     def _health(self, exchange: Exchange, *, needs_majority: bool) -> tuple[int, bytes]:
         """Return the status and body of the ping: 200 if the router can serve requests, otherwise 503."""
-        if not self._ready() or self._draining:
+        if not self._health.ready() or self._draining:
             return 503, b"unavailable: no catalog or no reachable node yet\n"
-        if needs_majority and not self._reaches_majority():
+        if needs_majority and not self._health.reaches_majority():
             return 503, b"unavailable: most availability zones cannot be reached\n"
         return 200, f"healthy: dynamodb.{exchange.region}.amazonaws.com ".encode()
 
     def _serve_write_check(self, exchange: Exchange, *, head_only: bool) -> None:
         def report(reason: str) -> None:
-            health = RouterHealth(self._ready(), reason, *self._identity, compiled=compiled.form() == compiled.COMPILED)
+            is_compiled = compiled.form() == compiled.COMPILED
+            health = RouterHealth(self._health.ready(), reason, *self._health.identity, compiled=is_compiled)
             status = 200 if health.takes_writes else 503
             exchange.respond(status, health.to_json(), content_type=TEXT_TYPE, head_only=head_only)
 
         if self._draining:
             report(STOPPING)
-        elif not self._ready():
+        elif not self._health.ready():
             report(NO_CATALOG)
         else:
-            self._write_check(report)
+            self._health.write_check(report)
 
     def _sweep(self) -> None:
         assert self._loop is not None, "the sweeper runs on the attached loop"

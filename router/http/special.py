@@ -6,6 +6,7 @@ to every response, including errors.
 
 from __future__ import annotations
 
+import math
 import re
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -14,6 +15,7 @@ from router import limits
 from router.http import headers, responses
 from router.http.codings import compress, response_coding
 from router.http.exchange import Exchange
+from runtime import origins
 from runtime.logs import get_logger
 
 if TYPE_CHECKING:
@@ -21,13 +23,30 @@ if TYPE_CHECKING:
 
 log = get_logger()
 
-# As with DynamoDB. A page that is not allowed has been refused before (router.http.request_reader).
+_REFUSAL_LOG_INTERVAL_S: Final = 10.0
+# As with DynamoDB. OriginCheck has already refused the pages that are not allowed.
 _ORIGIN_LINES: Final = b"Access-Control-Allow-Origin: *\r\nAccess-Control-Expose-Headers: x-amzn-RequestId, Date\r\n"
 _PREFLIGHT_LINES: Final = (
     b"Access-Control-Allow-Methods: %b\r\nAccess-Control-Allow-Headers: %b\r\nAccess-Control-Max-Age: 172800\r\n"
 )
 # These values are echoed in the response, so they must not contain a line break.
 _is_list = re.compile(rb"[!-~ \t]*").fullmatch
+
+
+class OriginCheck:
+    """Refuses the requests of web pages that are neither on this machine nor `allowed`."""
+
+    def __init__(self, allowed: tuple[str, ...]) -> None:
+        self._allowed = allowed
+        self._logged_at_s = -math.inf
+
+    def refusal(self, origin: bytes, now_s: float) -> str | None:
+        """Return why a request is refused, if it is. Also log it, because browsers hide the response."""
+        reason = origins.refusal(origin.decode("latin-1"), self._allowed)
+        if reason is not None and now_s >= self._logged_at_s + _REFUSAL_LOG_INTERVAL_S:
+            self._logged_at_s = now_s
+            log.warning("origin_refused", reason=reason)
+        return reason
 
 
 def exchange_for(connection: HttpConnection, head: headers.Head) -> Exchange:

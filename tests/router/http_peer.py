@@ -9,7 +9,7 @@ from dynamo.errors import validation
 from router.counts import Counts
 from router.http.protocol import HttpConnection
 from router.http.responses import ResponseWriter
-from router.http.server import HttpServer
+from router.http.server import HealthSource, HttpServer
 from runtime.clock import ManualClock
 
 BODY_MAX = 1000
@@ -134,10 +134,12 @@ class Peer:
             counts=Counts(("unknown",)),
             clock=self.clock,
             responses=ResponseWriter(bytes(range(1, 33)), self.clock.wall_ms()),
-            ready=lambda: self.is_ready,
-            reaches_majority=lambda: self.reaches_majority,
-            write_check=lambda report: report(self.write_problem),
-            identity=("r1", "c-1"),
+            health=HealthSource(
+                ready=lambda: self.is_ready,
+                reaches_majority=lambda: self.reaches_majority,
+                write_check=lambda report: report(self.write_problem),
+                identity=("r1", "c-1"),
+            ),
             body_bytes_max=body_bytes_max,
             connections_max=connections_max,
             sdk_address="127.0.0.1:8100",

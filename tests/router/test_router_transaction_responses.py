@@ -18,7 +18,7 @@ from refusals import refusal
 from router.counts import Counts
 from router.http.listener import HttpListener
 from router.http.responses import ResponseWriter
-from router.http.server import HttpServer
+from router.http.server import HealthSource, HttpServer
 from router.operations.registry import CORE_OPERATIONS
 from router.routing.pending import Failure, Pending
 from router.transactions.outcome import Ending, TransactionOutcome
@@ -195,10 +195,12 @@ def served(transactions: ScriptedTransactions) -> Iterator[str]:
         counts=Counts(CORE_OPERATIONS.metric_names),
         clock=clock,
         responses=ResponseWriter(bytes(range(1, 33)), clock.wall_ms()),
-        ready=lambda: True,
-        reaches_majority=lambda: True,
-        write_check=lambda report: report(""),
-        identity=("r1", "c-1"),
+        health=HealthSource(
+            ready=lambda: True,
+            reaches_majority=lambda: True,
+            write_check=lambda report: report(""),
+            identity=("r1", "c-1"),
+        ),
         body_bytes_max=1 << 20,
         connections_max=10,
     )
