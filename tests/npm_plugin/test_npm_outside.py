@@ -35,6 +35,7 @@ def test_exploration_sends_each_message_once_and_still_explores_tests_that_use_l
     }
     hosts = {what.partition("add --allow-hosts=")[2] for what in report["left_out"] if SENDS_OUTSIDE in what}
     assert hosts == {OUTSIDE, "named.test", "proxied.test", "tunnel.test", "program:sleep"}
+    assert report["tests"] == 2
     findings = [result["test"] for result in report["results"] if result["verdict"] != "advice"]
     assert findings == ["outside/ways.test.cjs::pays"]
 

@@ -1,10 +1,8 @@
 // Notes and blocks what this process sends off the machine, as the Gate of pytest_trizone/explore/outside.py directs.
-//
-// Reruns start in a new process, where no connection that is not allowed can be opened. So it is enough to check
-// connections, and not every use of them.
 
 const children = require("node:child_process");
 const dgram = require("node:dgram");
+const { subscribe } = require("node:diagnostics_channel");
 const { appendFileSync, readFileSync } = require("node:fs");
 const { syncBuiltinESMExports } = require("node:module");
 const net = require("node:net");
@@ -16,12 +14,15 @@ const DIRECTORY = process.env.TRIZONE_GATE;
 const LOOPBACK = /^((::ffff:)?127(\.\d+){3}|0\.0\.0\.0|::1?|(.*\.)?localhost)$/i;
 const TO_HTTP_PROXY = /^(?:CONNECT |[A-Z]+ \w+:\/\/)(?:[^/@\s]*@)?(?:\[(\S+?)\]|([\w.-]+))(?::(\d+))?/;
 const HEAD_BYTES_MAX = 512;
+// Holds the port and the host of a connected datagram socket, or those to which a proxy leads a connection.
 const PEER = Symbol("peer");
 
 // The explorer replaces these. `file` returns the test file that is loaded, unless one of its tests is running.
 const place = { file: () => "", isInTest: () => false };
 // The options allowHosts and connect of trizone-test
 let configured = { hosts: [], controlUrl: "" };
+// By address, the name that was last resolved to it
+const hostNames = new Map();
 const readRules = () => JSON.parse(readFileSync(`${DIRECTORY}/rules`, "utf8"));
 let rules = DIRECTORY && readRules();
 
@@ -44,18 +45,23 @@ function check(names) {
   return new Error(`Trizone's exploration has blocked ${names[0]}; to allow it, add ${rules.option}${names[0]}`);
 }
 
-const checkAddress = (address, port, name = address) =>
-  LOOPBACK.test(address) ? undefined : check([name, address, `${name}:${port}`, `${address}:${port}`]);
+const checkAddress = (port, address, name = hostNames.get(address) ?? address) =>
+  !address || LOOPBACK.test(address) ? undefined : check([name, address, `${name}:${port}`, `${address}:${port}`]);
 
-// Checks the host that a chunk asks an HTTP or SOCKS proxy to contact, if any.
-function checkProxied(chunk) {
+// Returns the port and the host that a chunk asks an HTTP or SOCKS proxy to contact, if any.
+function proxiedTo(chunk) {
   const head = typeof chunk === "string" ? chunk : chunk.toString("latin1", 0, HEAD_BYTES_MAX);
   const [, address, name, port = 80] = TO_HTTP_PROXY.exec(head) ?? [];
-  if (address ?? name) return checkAddress(address ?? name, port);
+  if (address ?? name) return [port, address ?? name];
   if (!head.startsWith("\x05\x01\x00") || chunk.length !== { 1: 10, 3: 7 + chunk[4], 4: 22 }[chunk[3]]) return;
   const bytes = chunk.subarray(4, -2);
   const host = { 1: bytes.join("."), 3: head.slice(5, -2), 4: bytes.toString("hex").replace(/.{4}(?!$)/g, "$&:") };
-  return checkAddress(host[chunk[3]], chunk.readUInt16BE(chunk.length - 2));
+  return [chunk.readUInt16BE(chunk.length - 2), host[chunk[3]]];
+}
+
+function checkUse(socket) {
+  const [port, host] = socket[PEER] ?? socket._parent?.[PEER] ?? [];
+  return checkAddress(port, host) ?? checkAddress(socket.remotePort, socket.remoteAddress);
 }
 
 function checkProgram(command) {
@@ -86,27 +92,31 @@ function install() {
     if (path) return;
     if (!net.isIP(host)) {
       socket.on("lookup", (_error, address, _family, name) => {
-        const error = address && checkAddress(address, port, name);
+        hostNames.set(address, name);
+        const error = checkAddress(port, address);
         if (error) socket.destroy(error);
       });
       return;
     }
-    const error = checkAddress(host, port);
+    const error = checkAddress(port, host);
     if (error) setImmediate(() => socket.destroy(error));
     return error && Object.assign(socket, { connecting: true });
   });
   for (const method of ["_write", "_writev"]) {
     before(net.Socket.prototype, method, (socket, data, ...others) => {
-      const error =
-        (socket.connecting || socket.remoteAddress) && checkProxied(method === "_write" ? data : data[0].chunk);
+      if (!socket.connecting && !socket.remoteAddress) return;
+      socket[PEER] = proxiedTo(method === "_write" ? data : data[0].chunk) ?? socket[PEER];
+      const error = checkUse(socket);
       if (error) others.at(-1)(error);
-      return error || undefined;
+      return error;
     });
   }
+  // An HTTP/2 session writes in native code. Its connection was checked, so this only notes which test uses it.
+  subscribe("http2.client.stream.created", (/** @type {any} */ { stream }) => checkUse(stream.session?.socket ?? {}));
   before(dgram.Socket.prototype, "connect", (socket, port, address) => void (socket[PEER] = [port, address]));
   before(dgram.Socket.prototype, "send", (socket, _message, ...args) => {
     const [port, address] = socket[PEER] ?? args.slice(args.length > 3 ? 2 : 0);
-    const error = typeof address === "string" && address ? checkAddress(address, port) : undefined;
+    const error = typeof address === "string" ? checkAddress(port, address) : undefined;
     if (error && typeof args.at(-1) === "function") setImmediate(args.at(-1), error);
     return error;
   });
