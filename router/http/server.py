@@ -127,7 +127,7 @@ class HttpServer:
         self.sdk_address = sdk_address
         self._clock = clock
         self._operations = operations
-        self._health = health
+        self._health_source = health
         self._responding_node = responding_node
         self._connections_max = connections_max
         self._memory = MemoryBudget(2 * limits.BODY_BYTES_BUFFERED_MAX) if memory is None else memory
@@ -402,25 +402,27 @@ class HttpServer:
 
     def _health(self, exchange: Exchange, *, needs_majority: bool) -> tuple[int, bytes]:
         """Return the status and body of the ping: 200 if the router can serve requests, otherwise 503."""
-        if not self._health.ready() or self._draining:
+        if not self._health_source.ready() or self._draining:
             return 503, b"unavailable: no catalog or no reachable node yet\n"
-        if needs_majority and not self._health.reaches_majority():
+        if needs_majority and not self._health_source.reaches_majority():
             return 503, b"unavailable: most availability zones cannot be reached\n"
         return 200, f"healthy: dynamodb.{exchange.region}.amazonaws.com ".encode()
 
     def _serve_write_check(self, exchange: Exchange, *, head_only: bool) -> None:
         def report(reason: str) -> None:
             is_compiled = compiled.form() == compiled.COMPILED
-            health = RouterHealth(self._health.ready(), reason, *self._health.identity, compiled=is_compiled)
+            health = RouterHealth(
+                self._health_source.ready(), reason, *self._health_source.identity, compiled=is_compiled
+            )
             status = 200 if health.takes_writes else 503
             exchange.respond(status, health.to_json(), content_type=TEXT_TYPE, head_only=head_only)
 
         if self._draining:
             report(STOPPING)
-        elif not self._health.ready():
+        elif not self._health_source.ready():
             report(NO_CATALOG)
         else:
-            self._health.write_check(report)
+            self._health_source.write_check(report)
 
     def _sweep(self) -> None:
         assert self._loop is not None, "the sweeper runs on the attached loop"
