@@ -81,7 +81,7 @@ def with_secrets_outside(
 def move_files(root: ClusterFolder, current: ClusterSettings, echo: Echo) -> None:
     """Move the access file and the certificates, leaving links for the running processes. Raises CommandError."""
     before, directory = read_record(root.path), secrets_path(root.path, current)
-    known_id = before.id if before else secrets.token_hex(16)
+    known_id = before.id if before else _id_if_named(directory, current) or secrets.token_hex(16)
     if before and Path(before.data) == root.path and _belongs(Path(before.directory), known_id):
         directory = Path(before.directory)
     try:
@@ -170,6 +170,12 @@ def _belongs(directory: Path, known_id: str) -> bool:
     return os.path.isfile(directory / _ID_FILE) and (directory / _ID_FILE).read_text() == known_id
 
 
+def _id_if_named(directory: Path, settings: ClusterSettings) -> str | None:
+    """Return the id of a secrets directory that the settings use, so that it is kept even without a record."""
+    is_named = any(Path(getattr(settings.security, key)).parent == directory for key in DEFAULT_PATHS)
+    return (directory / _ID_FILE).read_text() if is_named and os.path.isfile(directory / _ID_FILE) else None
+
+
 def _create(root: ClusterFolder, directory: Path, known_id: str, before: SecretsRecord | None, echo: Echo) -> bool:
     """Create the secrets directory, or take it along if the data directory was renamed. Returns whether it is new."""
     if (directory / _ID_FILE).exists():
@@ -178,7 +184,9 @@ def _create(root: ClusterFolder, directory: Path, known_id: str, before: Secrets
     directory.parent.mkdir(mode=stat.S_IRWXU, parents=True, exist_ok=True)
     if before is not None and not directory.exists():
         original = Path(before.data)
-        is_renamed = before.inode == root.path.stat().st_ino and not _is_still_at(original, before)
+        # The inode alone does not tell: a snapshot has it too, and a restored copy may have taken the original's place.
+        there = read_record(original) if os.path.exists(original) else None
+        is_renamed = before.inode == root.path.stat().st_ino and not (there and there.id == known_id)
         for known in map(Path, glob.glob(f"{glob.escape(before.directory)}*")):
             if (original == root.path or is_renamed) and _belongs(known, known_id):
                 shutil.move(known, directory)
@@ -196,11 +204,6 @@ def _create(root: ClusterFolder, directory: Path, known_id: str, before: Secrets
         echo(f"warning: the secrets in {before.directory} {cause}, so this cluster gets new ones")
         echo(f"to get the old users and certificates back, stop it and replace {directory} with a copy of them")
     return True
-
-
-def _is_still_at(original: Path, record: SecretsRecord) -> bool:
-    """A snapshot of a file system has the same inodes as its original."""
-    return os.path.exists(original) and read_record(original) == record
 
 
 def _moves(root: ClusterFolder, directory: Path) -> dict[Path, Path]:

@@ -188,6 +188,23 @@ def test_renamed_directory_keeps_its_secrets_even_if_a_new_cluster_has_taken_its
     assert secrets_of(data) & secrets == {"secret-of-kinesis", "secret-of-f"}
 
 
+def test_renamed_directory_leaves_the_secrets_to_the_copy_that_was_restored_in_its_place(data: Path) -> None:
+    prepare(data, SETTINGS, secure=True)
+    secrets, backup = secrets_of(data), shutil.copytree(data, data.with_name("backup"))
+    damaged = data.rename(data.with_name("damaged"))
+    prepare(backup.rename(data))
+    prepare(damaged, SETTINGS)
+    assert secrets_of(data) == secrets
+
+
+def test_cluster_that_has_lost_its_record_keeps_the_secrets_that_its_settings_name(data: Path) -> None:
+    prepare(data, SETTINGS, secure=True, regions=REGIONS)
+    secrets = secrets_of(data)
+    for record in list(data.rglob("secrets.json")):
+        record.unlink()
+    assert (prepare(data), secrets_of(data), leaks(data, secrets)) == ("", secrets, [])
+
+
 def test_directory_that_is_moved_together_with_its_secrets_keeps_them(tmp_path: Path) -> None:
     (tmp_path / "old").mkdir()
     prepare(tmp_path / "old/data", SETTINGS, secure=True, regions=REGIONS)
