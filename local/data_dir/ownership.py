@@ -7,6 +7,7 @@ import os
 import re
 from collections.abc import Collection, Iterator
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -15,7 +16,7 @@ import psutil
 from local.base.errors import CommandError
 from local.base.invocation import option
 from local.base.processes import ProcessTable
-from local.data_dir.folder import ClusterFolder
+from local.data_dir.folder import ClusterFolder, JoinedNode
 from local.settings.ports import is_free
 from local.settings.resolve import IsFree
 from runtime.system.processes import UNREADABLE
@@ -46,6 +47,12 @@ def require_own_ports(root: ClusterFolder, *, of_copies_only: bool = False) -> N
 
     With `of_copies_only`, only another copy of the same cluster counts.
     """
+    if node := root.joined_node():
+        # Only the node itself has --join or --az. A command that was given its directory has neither.
+        homes = {path.resolve() for path, line in _processes("--data") if re.search(" --(join|az)[ =]", line)}
+        if root.path not in homes and (home := next((one for one in homes if _node_in(one) == node), None)):
+            problem = f"node {node.id} is running from another copy of its directory, {home}"
+            raise CommandError(problem, hint=f"act on it with{option('--data', home)}")
     for folder in _clusters(root):
         if not _unexplained_ports(folder, ()):
             continue
@@ -78,6 +85,12 @@ def _id_of(folder: ClusterFolder) -> str | None:
     return None
 
 
+def _node_in(directory: Path) -> JoinedNode | None:
+    with suppress(CommandError, OSError):
+        return ClusterFolder(directory).joined_node()
+    return None
+
+
 def _unexplained_ports(folder: ClusterFolder, started_by_hand: Collection[str]) -> list[BusyPort]:
     settings, table = folder.settings(), ProcessTable(folder.run_path)
     hosts = {node.id: node.host for nodes in (settings.nodes, settings.dax.nodes) for node in nodes}
@@ -85,18 +98,24 @@ def _unexplained_ports(folder: ClusterFolder, started_by_hand: Collection[str]) 
     # A member with another host runs in a container or on another machine, unless it has left a log here.
     elsewhere = {name for name, host in hosts.items() if not (is_loopback(host) or folder.log_path(name).exists())}
     elsewhere |= {node.id for node in folder.members().remote_nodes}
-    busy = busy_ports(settings, {*elsewhere, *started_by_hand, *(one.name for one in table.live(hosts))}, is_free)
+    explained = {*elsewhere, *started_by_hand, *(one.name for one in table.live(hosts))}
+    busy = busy_ports(settings, explained, partial(is_free, listens=False))
     # Another command may have started the process in the meantime.
     return [port for port in busy if table.find(port.member) is None]
 
 
 def _member_processes() -> Iterator[tuple[Path, str]]:
     """Yield the data directory and the name of each node, router and cache node on this machine."""
+    for config, line in _processes("--config"):
+        if name := re.search(r" --id[ =](\S+)", line):
+            yield config.parent.resolve(), name[1]
+
+
+def _processes(path_option: str) -> Iterator[tuple[Path, str]]:
+    """Yield the path that this option gives, and the command line, of each process that has the option."""
     for process in psutil.process_iter():
         with suppress(*UNREADABLE):
             # A forked process has its command line as a single string.
-            line = " ".join(process.cmdline())
-            config, name = re.search(r" --config[ =](.+?\.yaml)", line), re.search(r" --id[ =](\S+)", line)
-            if config and name:
-                directory = Path(config[1] if os.path.isabs(config[1]) else os.path.join(process.cwd(), config[1]))
-                yield directory.parent.resolve(), name[1]
+            line = " ".join(process.cmdline()).strip()
+            if found := re.search(rf" {path_option}[ =](.+?)( --|$)", line):
+                yield Path(found[1] if os.path.isabs(found[1]) else os.path.join(process.cwd(), found[1])), line

@@ -30,8 +30,11 @@ EPHEMERAL_MIN = 32_768
 _CONNECT_TIMEOUT_S = 0.25
 
 
-def is_free(host: str, port: int) -> bool:
-    """Whether a server can bind this port now. True for a non-local host, whose own process reports any conflict."""
+def is_free(host: str, port: int, *, listens: bool = True) -> bool:
+    """Whether a server can bind this port now. True for a non-local host, whose own process reports any conflict.
+
+    Unless the probe `listens`, it cannot get in the way of a server that is starting, or of another probe.
+    """
     try:
         addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     except OSError:
@@ -43,7 +46,8 @@ def is_free(host: str, port: int) -> bool:
             try:
                 probe.bind(address)
                 # With SO_REUSEADDR two sockets can bind the same port, but only one can listen.
-                probe.listen(1)
+                if listens:
+                    probe.listen(1)
             except OSError as error:
                 if error.errno in _BUSY:
                     return False

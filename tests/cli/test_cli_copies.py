@@ -1,5 +1,6 @@
 """A copy of a data directory has its original's cluster id, ports and pid files, and commands never confuse the two."""
 
+import json
 import shlex
 import shutil
 import socket
@@ -15,8 +16,10 @@ from table_builder import create_table
 
 from local.base.processes import member_command, start
 from local.data_dir.folder import ClusterFolder
+from local.data_dir.ownership import require_own_ports
 from local.settings.ports import is_free
 from testbed.harness.cluster import LocalCluster
+from testbed.harness.settings import settings_text
 from testbed.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.fast, pytest.mark.timeout(180)]
@@ -143,3 +146,24 @@ def test_other_program_on_a_port_is_reported_but_a_node_started_by_hand_is_not(o
             )
         finally:
             process.kill()
+
+
+def test_check_never_listens_on_a_port_that_a_starting_process_needs(tmp_path, monkeypatch):
+    config, listeners = tmp_path / "cluster.yaml", []
+    config.write_text(settings_text(nodes=3, routers=1, overrides={}, data_folders={}))
+    assert run_trizone("init", "--config", config, "--data", tmp_path / "data").code == 0
+    monkeypatch.setattr(socket.socket, "listen", lambda probe, _backlog: listeners.append(probe.getsockname()))
+    require_own_ports(ClusterFolder(tmp_path / "data"), of_copies_only=True)
+    assert listeners == []
+
+
+def test_copy_of_a_joined_nodes_directory_does_not_remove_the_running_node(tmp_path):
+    record = {"id": "n4", "az": "az-a", "host": "127.0.0.1", "port": 1, "cluster_id": str(tmp_path), "stage": "member"}
+    for name in ("joined", "copy"):
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "node.json").write_text(json.dumps(record))
+    command = [sys.executable, "-c", "import sys; sys.stdin.read()", "--data=joined", "--az=az-a"]
+    with subprocess.Popen(command, cwd=tmp_path, stdin=subprocess.PIPE):
+        require_own_ports(ClusterFolder(tmp_path / "joined"))
+        result = run_trizone("node", "remove", "--data", tmp_path / "copy")
+    assert f"running from another copy of its directory, {tmp_path / 'joined'}" in " ".join(result.err.split())
