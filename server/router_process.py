@@ -171,6 +171,7 @@ async def _start_serving(
         return stop_admin
     parts.core.dispatcher.start()
     await take_over.wait_for_catalog(parts.core.copy, SystemClock.monotonic())
+    await parts.core.cluster.authorizer.key_labels.refresh()
     take_over.report_ready(ready_descriptor)
     for start in starts:
         await take_over.bind_when_free(start)
@@ -223,6 +224,8 @@ async def run(
     stop_admin: Callable[[], None] | None = None
     parts.core.cluster.part(Recorder).start()
     parts.core.cluster.part(Scaler).follow_catalog()
+    if parts.access is not None:
+        tasks.start("key-labels", LabelFollower(parts.core.cluster, parts.access).run())
     try:
         stop_admin = await _start_serving(parts, settings, identity, ready_descriptor)
         end_start_up(_GC_THRESHOLDS)
@@ -240,7 +243,6 @@ async def run(
         worker.start("encryption", apply_settings(parts.core.cluster))
         if parts.access is not None:
             tasks.start("access-files", parts.access.watch())
-            tasks.start("key-labels", LabelFollower(parts.core.cluster, parts.access).run())
         # Release the followers even without fault injection, which may have been enabled in an earlier run.
         parts.holdback.release_leftover()
         await stop.wait()

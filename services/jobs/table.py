@@ -125,7 +125,7 @@ class JobTable:
             found = await self._call("GetItem", Key=_item(kind=kind, id=job_id), ConsistentRead=True)
         return _job(found["Item"]) if "Item" in found else None
 
-    async def all_of(self, kind: str, *, unfinished: bool = False) -> list[Job]:
+    async def all_of(self, kind: str, *, unfinished: bool = False, consistent: bool = True) -> list[Job]:
         """Return the jobs of a kind in id order. With `unfinished`, return only jobs that are active or leased."""
         jobs: list[Job] = []
         values = {":kind": _value(kind)}
@@ -135,7 +135,7 @@ class JobTable:
             query["FilterExpression"] = "is_active = :yes OR #owner <> :nobody"
             query["ExpressionAttributeNames"] = {"#owner": "owner"}
         with ignoring("ResourceNotFoundException"):
-            async for page in Pages(partial(self._call, "Query", ConsistentRead=True, **query)):
+            async for page in Pages(partial(self._call, "Query", ConsistentRead=consistent, **query)):
                 jobs += map(_job, page["Items"])
         return jobs
 

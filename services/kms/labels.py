@@ -79,6 +79,9 @@ class LabelFollower:
             # If no policy needs the copy, clear it so that it cannot go stale.
             found: dict[str, Context] = {}
             try:
+                if labels.restricted is None:
+                    # Tables with a key are unavailable until the first read, so it must not need a leader.
+                    self._copy_restrictions(await KeyStore(self._cluster).stored_keys(consistent=False))
                 keys = await KeyStore(self._cluster).stored_keys()
                 self._copy_restrictions(keys)
                 if self._is_needed():

@@ -88,8 +88,8 @@ class KeyStore:
             raise errors.key_not_found(names.key_arn(region, name))
         return key
 
-    async def stored_keys(self) -> list[Key]:
-        return [self._current(record) for record in await self._jobs.all_of(KMS_KEY)]
+    async def stored_keys(self, *, consistent: bool = True) -> list[Key]:
+        return [self._current(record) for record in await self._jobs.all_of(KMS_KEY, consistent=consistent)]
 
     async def add(self, key: Key) -> bool:
         """Store a new key. Returns False if it already exists."""

@@ -68,13 +68,14 @@ class StoredKeys:
             Job(KMS_KEY, f"{REGION}/{KEY.id}", asdict(KEY)),
             Job(KMS_ALIAS, f"{REGION}/{alias.name}", asdict(alias)),
         ]
-        self.queries = 0
+        self.consistent_queries = 0
         self.is_down = False
+        self.has_leader = True
 
-    async def all_of(self, kind: str) -> list[Job]:
-        if self.is_down:
+    async def all_of(self, kind: str, *, consistent: bool = True) -> list[Job]:
+        if self.is_down or (consistent and not self.has_leader):
             raise service_unavailable()
-        self.queries += 1
+        self.consistent_queries += consistent
         return [job for job in self.jobs if job.kind == kind]
 
     async def get(self, kind: str, job_id: str) -> Job | None:
@@ -247,7 +248,7 @@ def test_policy_can_deny_table_access_by_kms_key_alias_or_tag(bench, cluster, pe
     follower, caller = LabelFollower(cluster, peer.access), user(allow(), deny("kms:*", **condition))
     asyncio.run(follower.refresh())
     assert not auth_error(bench, user(allow(), deny("dynamodb:*", **condition)), "GetItem", GET)
-    assert cluster.jobs.queries == 1
+    assert cluster.jobs.consistent_queries == 1
     assert "being loaded" in auth_error(bench, caller, "GetItem", GET)
     asyncio.run(follower.refresh())
     assert "explicit deny" in auth_error(bench, caller, "GetItem", GET)
@@ -372,6 +373,13 @@ def test_stored_key_policy_denies_the_actions_that_it_restricts_until_it_is_repl
     stored["policy"] = default_policy()
     asyncio.run(follower.refresh())
     assert (auth_error(bench, caller, "GetItem", GET), bench.authorizer.warnings.current()) == ("", [])
+
+
+def test_new_router_serves_a_table_with_a_kms_key_while_the_keys_partition_has_no_leader(bench, cluster, peer) -> None:
+    change_table(bench, key_arn=KEY.arn)
+    cluster.jobs.has_leader = False
+    asyncio.run(LabelFollower(cluster, peer.access).refresh())
+    assert auth_error(bench, user(allow()), "GetItem", GET) == ""
 
 
 def test_only_root_can_replace_a_stored_key_policy_that_denies_everything(cluster) -> None:
