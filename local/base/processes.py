@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import re
 import selectors
 import signal
 import subprocess
@@ -25,7 +26,7 @@ from local.base.errors import CommandError
 from runtime.clock import SystemClock
 from runtime.files import write_atomically
 from runtime.system.lifeline import TiedProcess
-from runtime.system.processes import exit_descriptor, identity_of, usable_cpus
+from runtime.system.processes import UNREADABLE, exit_descriptor, identity_of, usable_cpus
 
 # For a record without an identity. Correcting the wall clock shifts start times.
 START_TIME_TOLERANCE_S = 2.0
@@ -54,7 +55,8 @@ class ProcessRecord:
     started_s: float = field(default=0.0, compare=False)
 
     def to_json(self, directory: Path | None = None) -> str:
-        return json.dumps(asdict(self) | {"directory": str(directory or "")})
+        place = {"directory": str(directory.absolute()), "inode": _inode_of(directory)} if directory else {}
+        return json.dumps(asdict(self) | place)
 
     @staticmethod
     def from_json(text: str, directory: Path | None = None) -> ProcessRecord | None:
@@ -62,10 +64,11 @@ class ProcessRecord:
         try:
             fields = json.loads(text)
             name, pid, started_s = str(fields["name"]), int(fields["pid"]), float(fields["started_s"])
-            # If the recorded directory is gone, it was renamed.
-            home = fields.get("directory")
-            if directory and home and os.path.exists(home) and not directory.samefile(home):
-                return None
+            if directory and fields.get("inode") != _inode_of(directory):
+                # Some file systems do not keep their inodes, so a copy must also have an original at another path.
+                home = fields.get("directory") or _run_directory_of(pid)
+                if home and os.path.exists(home) and not directory.samefile(home):
+                    return None
         except ValueError, TypeError, KeyError:
             return None
         if "identity" in fields:
@@ -78,6 +81,19 @@ class ProcessRecord:
     def is_alive(self) -> bool:
         """Whether this process, and not another with the same pid, is still running. A zombie counts as exited."""
         return identify(self.name, self.pid) == self
+
+
+def _inode_of(path: Path) -> str:
+    status = path.stat()
+    return f"{status.st_dev}/{status.st_ino}"
+
+
+def _run_directory_of(pid: int) -> Path | None:
+    """Return the directory of a member's pid file, which the previous release does not record."""
+    with contextlib.suppress(*UNREADABLE):
+        if found := re.search(r" --config (/.+?)/\w+\.yaml --id ", " ".join(psutil.Process(pid).cmdline())):
+            return Path(found[1], "run")
+    return None
 
 
 def identify(name: str, pid: int) -> ProcessRecord | None:
@@ -104,7 +120,7 @@ class ProcessTable:
         return self._folder / f"{name}.pid"
 
     def add(self, record: ProcessRecord) -> None:
-        write_atomically(self._path(record.name), record.to_json(self._folder.absolute()) + "\n")
+        write_atomically(self._path(record.name), record.to_json(self._folder) + "\n")
 
     def remove(self, record: ProcessRecord) -> None:
         """Delete the process's pid file, unless a newer process has overwritten it."""

@@ -126,7 +126,24 @@ def test_pid_file_follows_a_renamed_directory_but_not_a_copy(tmp_path, child):
     (tmp_path / "original").mkdir()
     ProcessTable(tmp_path / "original").add(record_of(child))
     assert ProcessTable(shutil.copytree(tmp_path / "original", tmp_path / "copy")).find("n1") is None
-    assert ProcessTable((tmp_path / "original").rename(tmp_path / "renamed")).find("n1") == record_of(child)
+    renamed = (tmp_path / "original").rename(tmp_path / "renamed")
+    (tmp_path / "original").mkdir()
+    assert ProcessTable(renamed).find("n1") == record_of(child)
+
+
+def test_copied_pid_file_of_the_previous_release_is_ignored(tmp_path):
+    run = tmp_path / "the original" / "run"
+    run.mkdir(parents=True)
+    command = [*SLEEP, "--config", str(run.with_name("cluster.yaml")), "--id", "n1"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
+        try:
+            process.stdout.readline()
+            started_s = psutil.Process(process.pid).create_time()
+            (run / "n1.pid").write_text(json.dumps({"name": "n1", "pid": process.pid, "started_s": started_s}))
+            assert ProcessTable(run).find("n1") == record_of(process)
+            assert ProcessTable(shutil.copytree(run, tmp_path / "copy")).find("n1") is None
+        finally:
+            process.kill()
 
 
 def test_wait_for_a_child_that_is_wrongly_taken_for_dead_ends(tmp_path, child, monkeypatch):
