@@ -84,7 +84,7 @@ def explore(
     The exit status is 1 if there are findings, or if the exploration was blind.
 
     Example: trizone explore -- npm test
-    Example: trizone explore --seed template.yaml --allow-hosts='*' -- go test -count=1 ./...
+    Example: trizone explore --allow-hosts='*' -- go test -count=1 ./...
     """
     require_program(command[0])
     if unknown := [kind for kind in fault or () if kind not in _KINDS]:

@@ -21,6 +21,7 @@ EXPLORE = ("--trizone-explore", "--trizone-json=found.json")
 @pytest.fixture
 def run_pytest(tmp_path):
     project = shutil.copytree(Path(__file__).with_name("outside_project"), tmp_path / "project")
+    (project / "as_conftest.py").rename(project / "conftest.py")
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("AWS_", "PYTEST_"))}
     environment["PATH"] = f"{sysconfig.get_path('scripts')}:{os.environ['PATH']}"
 

@@ -222,7 +222,7 @@ def test_unsigned_health_checks_and_preflights_succeed_without_reaching_api_hand
     peer.server.rest = lambda *_: pytest.fail("an unsigned request reached a feature")
     for path in (b"/", b"/majority", b"/writes"):
         assert peer.round_trip(b"GET %b HTTP/1.1\r\nHost: x\r\n\r\n" % path)[0] == 200
-    assert peer.round_trip(b"OPTIONS /triggers HTTP/1.1\r\nHost: x\r\nOrigin: http://a\r\n\r\n") == (200, b"")
+    assert peer.round_trip(b"OPTIONS /triggers HTTP/1.1\r\nHost: x\r\nOrigin: app://a\r\n\r\n") == (200, b"")
 
 
 def test_reloaded_access_file_applies_to_open_connections(peer) -> None:
