@@ -312,7 +312,11 @@ class ClusterFolder:
 
     def settings_for_nodes(self) -> Path:
         """Return cluster.yaml, after correcting it if its paths could lead a node into another data directory."""
-        if (own := self.founding_settings()) != read_settings(self.settings_path, is_resolved=True):
+
+        def paths(settings: ClusterSettings) -> object:
+            return [self.path / node.data_folder for node in settings.nodes], settings.security, settings.private_links
+
+        if paths(own := self.founding_settings()) != paths(read_settings(self.settings_path, is_resolved=True)):
             write_settings(self.settings_path, own)
         return self.settings_path
 

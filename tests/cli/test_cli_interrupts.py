@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import signal
 import socket
 import subprocess
@@ -11,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from local.base.processes import ProcessTable, identify
 from local.data_dir.folder import ClusterFolder, read_settings
 from local.settings.resolve import resolve
 
@@ -79,6 +81,7 @@ def silent_cluster(tmp_path: Path) -> Iterator[tuple[Path, socket.socket]]:
                 cores=4,
             )
         )
+        ProcessTable(folder.run_path).add(identify("r1", os.getpid()))
         yield folder.path, server
 
 

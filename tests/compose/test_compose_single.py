@@ -88,7 +88,12 @@ def test_cluster_and_single_container_images_contain_the_expected_files(image: s
 def test_container_serves_requests_as_soon_as_its_last_startup_line_is_logged(image: str, port: int) -> None:
     container = docker("run", "--detach", "--publish", f"{HOST}:{port}:8000", image).strip()
     try:
-        wait_until(lambda: "CorsParams:" in docker("logs", container), timeout_s=180, what="the last startup line")
+
+        def has_started() -> bool:
+            assert state_of(container)["Running"], docker("logs", container, merged=True)
+            return "CorsParams:" in docker("logs", container)
+
+        wait_until(has_started, timeout_s=180, what="the last startup line")
         assert client_of(f"http://{HOST}:{port}").list_tables()["TableNames"] == []
     finally:
         docker("rm", "--force", container)
