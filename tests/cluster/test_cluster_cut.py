@@ -35,7 +35,7 @@ def numbers_in(client: Any) -> set[int]:
 
 
 def log_of(cluster: LocalCluster, node: str) -> Path:
-    return max(Path(cluster.settings.node(node).data).glob("*.log"))
+    return max((cluster.data / cluster.settings.node(node).data_folder).glob("*.log"))
 
 
 def test_cluster_recovers_and_reports_the_loss_when_all_disks_lose_synced_writes(

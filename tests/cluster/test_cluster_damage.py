@@ -44,7 +44,7 @@ def fill(client: Any) -> None:
 
 
 def store_directory(cluster: LocalCluster, node: str) -> Path:
-    return Path(cluster.settings.node(node).data)
+    return cluster.data / cluster.settings.node(node).data_folder
 
 
 def damaged_stores(cluster: LocalCluster, node: str) -> set[Path]:

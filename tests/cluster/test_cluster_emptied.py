@@ -1,7 +1,6 @@
 """Founding nodes that start on emptied data directories while no other node runs, so no peer can detect it."""
 
 import shutil
-from pathlib import Path
 
 import pytest
 from refusals import refused
@@ -16,7 +15,7 @@ def test_wiped_nodes_never_form_a_cluster_with_nodes_that_kept_their_data(make_c
     create_table(client, "earlier")
     cluster.wait_whole()
     cluster.stop()
-    directories = {name: Path(cluster.settings.node(name).data) for name in ("n1", "n2")}
+    directories = {name: cluster.data / cluster.settings.node(name).data_folder for name in ("n1", "n2")}
     for name, directory in directories.items():
         directory.rename(tmp_path / name)
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from pathlib import Path
 from urllib.request import urlopen
 
 import pytest
@@ -96,7 +95,7 @@ def snapshot_bytes_received(cluster: LocalCluster, node: str) -> float:
 def check_gone(cluster: LocalCluster, node: str, partition: int) -> None:
     """Check that the node stores only a tombstone of the partition."""
     cluster.terminate(node)
-    store = RocksStore(Path(cluster.settings.node(node).data))
+    store = RocksStore(cluster.data / cluster.settings.node(node).data_folder)
     try:
         for family in (Family.DATA, Family.OUTBOX):
             assert next(store.scan(family, *keyspace.group_range(partition)), None) is None
