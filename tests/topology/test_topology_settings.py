@@ -15,7 +15,7 @@ from topology.settings.cluster import ClusterSettings, SettingsError, load_setti
 from topology.settings.dax import DaxSettings
 from topology.settings.partitions import SplitSettings
 from topology.settings.regions import RegionSettings
-from topology.settings.security import KmsSettings
+from topology.settings.security import KmsSettings, SecuritySettings
 from topology.settings.yaml_lines import parse
 
 pytestmark = pytest.mark.unit
@@ -125,13 +125,7 @@ def test_defaults_are_the_documented_ones() -> None:
         "archive": ArchiveSettings().model_dump(),
         "s3": S3Settings().model_dump(),
         "regions": RegionSettings().model_dump(),
-        "security": {
-            "encryption": "requested",
-            "root_key_file": "",
-            "access_file": "",
-            "certificates": "",
-            "allowed_origins": (),
-        },
+        "security": SecuritySettings(encryption="requested", root_key_file="", access_file="").model_dump(),
         "private_links": (),
         "kms": KmsSettings().model_dump(),
         "dax": DaxSettings().model_dump(),
