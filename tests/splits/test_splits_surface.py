@@ -29,6 +29,7 @@ from local.status.node_changes import is_settled
 from local.status.text import split_lines
 from server.admin.history import History, Observation
 from server.admin.splits import hash_of, plan_of
+from testbed.harness.waiting import wait_until
 from topology.base.ring import initial_boundaries
 from topology.placement import splits
 from topology.placement.partition_tree import branches, family_of
@@ -233,7 +234,13 @@ def split_with_the_command(data: Path) -> None:
     ):
         result = split(*arguments)
         assert (result.code, message in result.err) == (code, True), result.err
-    status = json.loads(run_trizone("status", "--json", "--data", data).out)
+
+    def status_with_layout() -> Any:
+        """On a busy machine, no node may respond within the probe's timeout."""
+        status = json.loads(run_trizone("status", "--json", "--data", data).out)
+        return status if status["ranges"] else None
+
+    status = wait_until(status_with_layout, timeout_s=30, what="a node to report the ranges")
     assert [(row["id"], row["parent"]) for row in status["ranges"]] == [(1, None), (4, 1), (2, 1), (3, 2)]
     assert "  └ 3" in run_trizone("status", "--data", data).out
 
