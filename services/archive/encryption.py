@@ -15,7 +15,7 @@ import hashlib
 import io
 import struct
 import zlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any, BinaryIO, Final
@@ -119,12 +119,14 @@ class EncryptedArchive:
         *,
         write_key: ObjectKey | None = None,
         accepts_plaintext: bool = True,
+        find_key: Callable[[WrappedKey], UsableKey | None] = lambda _key: None,
     ) -> None:
-        """Decrypt objects with the root key or `data_keys`. Without `write_key`, store new objects as plaintext."""
+        """Decrypt with the root key, `data_keys` or `find_key`. Without `write_key`, store new objects as plaintext."""
         self.list, self.delete = store.list, store.delete
         self._store = store
         self._root_key = root_key
         self._data_keys = {key.wrapped.id: key for key in data_keys}
+        self._find_key = find_key
         self._write_key = write_key
         self._accepts_plaintext = accepts_plaintext
 
@@ -147,7 +149,7 @@ class EncryptedArchive:
         if not is_encrypted(data):
             return data
         named, head, encrypted = _split(name, data)
-        key = named if isinstance(named, str) else self._data_keys.get(named.id)
+        key = named if isinstance(named, str) else self._data_keys.get(named.id) or self._find_key(named)
         if key is None:
             assert isinstance(named, WrappedKey)
             raise KeyUnavailable(f"{name} is encrypted with a data key under {named.arn}, which is not available")

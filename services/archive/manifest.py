@@ -2,6 +2,9 @@
 
 `manifests/<id>.json` holds {"format", "sha256", "backup"}. Invariant: a manifest is written after the objects that it
 lists, and deleted before them. The manifest of an encrypted backup is accessed through an EncryptedArchive.
+
+A recording for point-in-time recovery has a manifest too, next to its objects. It describes the restorable times from
+`created_ms` to `moment_ms`, and is encrypted as a whole even while `is_encrypted` is still false.
 """
 
 from __future__ import annotations
@@ -24,6 +27,9 @@ from services.archive.stores import ObjectMissing, ObjectStore
 
 FORMAT: Final = 1
 BACKUP_ID: Final = re.compile(r"[0-9]{13,14}-[0-9a-f]{8}")
+RECOVERY_PREFIX: Final = "recovery/"
+# A recording's manifest is named after the writer's lease, so that a deposed worker cannot replace the newest one.
+RECOVERY_MANIFEST: Final = "manifest-{:010}.json"
 _PREFIX: Final = "manifests/"
 
 
@@ -33,7 +39,7 @@ class Manifest:
 
     backup_id: str
     name: str
-    # USER or SYSTEM.
+    # USER, SYSTEM or RECOVERY.
     type: str
     created_ms: int
     # The table's description as DescribeTable returns it, plus its TimeToLiveDescription.
@@ -89,16 +95,16 @@ def _digest(backup: object) -> str:
     return hashlib.sha256(orjson.dumps(backup)).hexdigest()
 
 
-def write_manifest(store: ObjectStore, manifest: Manifest) -> None:
+def write_manifest(store: ObjectStore, manifest: Manifest, name: str | None = None) -> None:
     """Write a backup's manifest, which commits the backup."""
     plain = manifest.to_json()
     document = {"format": FORMAT, "sha256": _digest(plain), "backup": plain}
-    store.put(manifest_name(manifest.backup_id), orjson.dumps(document, option=orjson.OPT_INDENT_2))
+    store.put(name or manifest_name(manifest.backup_id), orjson.dumps(document, option=orjson.OPT_INDENT_2))
 
 
-def read_manifest(store: ObjectStore, backup_id: str) -> Manifest:
+def read_manifest(store: ObjectStore, backup_id: str, name: str | None = None) -> Manifest:
     """Read and verify a backup's manifest. Raises Damaged."""
-    name = manifest_name(backup_id)
+    name = name or manifest_name(backup_id)
     try:
         document = orjson.loads(store.get(name))
         if document["format"] > FORMAT:

@@ -1,24 +1,31 @@
 """The state of a recording, which is stored in its job's progress, and the maintenance of its objects.
 
-Invariants: an object is live once the saved chain lists it. It is deleted only when the saved chain no longer lists it
-and no restore or export is reading.
+Invariants: an object is live once the saved chain lists it. It is deleted only when neither the saved chain nor the
+newest manifest lists it, and no restore or export is reading.
 """
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from copy import deepcopy
 from itertools import count
+
+import orjson
 
 from runtime.logs import get_logger
 from services.archive.chain import Base, Chain
-from services.archive.encryption import EncryptedArchive, ObjectKey
+from services.archive.encryption import EncryptedArchive, ObjectKey, UsableKey
+from services.archive.manifest import RECOVERY_MANIFEST, Manifest, write_manifest
 from services.archive.replay import Replay
 from services.archive.runs import Damaged, Run, Version, merge_runs, segment_of, take_object, write_object
-from services.backups.keys import ENCRYPTED_WITH, RecordingKeys, key_id
+from services.backups.descriptions import source_table
+from services.backups.keys import ENCRYPTED_WITH, RecordingKeys, key_id, root_key_id
 from services.backups.objects import delete_objects, find_damage, finish_write, names_below
 from services.backups.partitions import Partitions
 from services.backups.records import readers_of
+from services.backups.recovery_api import SETTING, kept_since_ms
 from services.backups.start_recording import recording_name
 from services.jobs.context import Context
 from services.jobs.leases import Lease
@@ -50,6 +57,9 @@ class Recording:
         self._writing: set[str] = set()
         # An earlier lease holder may have left unused objects.
         self.has_garbage = True
+        self._manifest_name = root + RECOVERY_MANIFEST.format(lease.job.lease_counter)
+        self._written_manifest = b""
+        self._manifest_lock = asyncio.Lock()
 
     @property
     def table(self) -> TableInfo | None:
@@ -65,6 +75,26 @@ class Recording:
         await self.store()
         return self._keys.current
 
+    async def update_manifest(self) -> None:
+        """Write the manifest from which another cluster can restore this recovery data, unless it is up to date."""
+        cluster, job = self.cluster, self.lease.job
+        async with self._manifest_lock:
+            if job.kind != RECOVERY or (table := self.table) is None:
+                return
+            key, last_ms = await self.write_key(), self.chain.closed_ms
+            first_ms = kept_since_ms(table.settings[SETTING], last_ms) if SETTING in table.settings else 0
+            manifest = Manifest(job.id, table.name, "RECOVERY", first_ms, source_table(table, last_ms))
+            manifest.moment_ms, manifest.chain = last_ms, self.chain
+            manifest.is_encrypted = ENCRYPTED_WITH in self.progress
+            manifest.data_key = key.wrapped if isinstance(key, UsableKey) else None
+            version = root_key_id(cluster) if key else None
+            # The thread gets a copy, because the chain is modified in place.
+            if (content := orjson.dumps([manifest, version])) != self._written_manifest:
+                store = EncryptedArchive(cluster.stores.archive, cluster.root_key, write_key=version)
+                self.lease.check()
+                await finish_write(cluster, write_manifest, store, deepcopy(manifest), self._manifest_name)
+                self._written_manifest = content
+
     async def encrypt(self) -> ObjectKey | None:
         """Re-encrypt all objects that are plaintext or use an earlier key, and return the current key."""
         while (key := await self.write_key()) is not None and key_id(key) != self.progress.get(ENCRYPTED_WITH):
@@ -72,7 +102,8 @@ class Recording:
             # Runs that are being shipped may still get objects under the earlier key.
             while begun & self._writing:
                 await self.job_list.next_poll()
-            for name in await names_below(self.cluster, self.chain.root):
+            await self.update_manifest()
+            for name in await self._other_names():
                 store = await self.store()
                 self.lease.check()
                 await finish_write(self.cluster, store.encrypt_in_place, name)
@@ -81,6 +112,10 @@ class Recording:
                 self._keys.note_all_under(key)
                 await self.lease.save()
         return key
+
+    async def _other_names(self) -> list[str]:
+        """List the recording's objects, except for this lease's manifest."""
+        return [name for name in await names_below(self.cluster, self.chain.root) if name != self._manifest_name]
 
     async def end_stream(self) -> None:
         """Stop recording on the partitions. If the table is being deleted, this lets the deletion finish."""
@@ -144,6 +179,8 @@ class Recording:
         for run in self.chain.runs:
             await self.check_run(run)
         self.progress["checked_ms"] = began_ms
+        # The manifest may be lost or damaged too, so have it written again.
+        self._written_manifest = b""
 
     async def check_run(self, run: Run) -> None:
         damage = ""
@@ -162,12 +199,13 @@ class Recording:
     async def sweep(self) -> None:
         """Delete objects that the chain does not list, unless a restore or an export may still use an older chain."""
         root = self.chain.root
-        names = await names_below(self.cluster, root)
+        names = await self._other_names()
         runs = self.chain.runs + ([self.progress["copying"].run] if "copying" in self.progress else [])
         named = {name for run in runs for name in run.names(root)}
         garbage = [name for name in names if name not in named and segment_of(root, name) not in self._writing]
         # Saving also proves that the lease is still held, so no listed object was written by a later holder.
         await self.lease.save()
+        await self.update_manifest()
         if not await readers_of(self.cluster, self.lease.job.id):
             await delete_objects(self.cluster, garbage)
             self.has_garbage = False

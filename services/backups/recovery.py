@@ -42,7 +42,8 @@ async def run(context: Context, lease: Lease) -> None:
     await publish(recording)
     while await readers_of(cluster, job.id):
         await context.job_list.next_poll()
-    await delete_objects(cluster, await names_below(cluster, recording.chain.root))
+    # In reverse order, the manifests are deleted before the objects that they list.
+    await delete_objects(cluster, sorted(await names_below(cluster, recording.chain.root), reverse=True))
 
 
 def _setting(recording: Recording) -> Json | None:

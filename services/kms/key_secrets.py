@@ -40,7 +40,7 @@ async def with_new_secret(cluster: Cluster, key: Key) -> Key:
 async def unwrap(cluster: Cluster, arn: str, wrapped_secret: str) -> bytes:
     with _root_key_errors(arn):
         wrapped = b64decode(wrapped_secret)
-        return await run_within(cluster.offload, READ_S_MAX, cluster.root_key.unwrap, wrapped, _context(arn))
+        return await run_within(cluster.offload, READ_S_MAX, cluster.root_key.unwrap, wrapped, context_of(arn))
 
 
 async def rewrap(cluster: Cluster, version: str, key: Key) -> str:
@@ -51,10 +51,10 @@ async def rewrap(cluster: Cluster, version: str, key: Key) -> str:
 
 async def _wrap(cluster: Cluster, version: str, arn: str, secret: bytes) -> str:
     with _root_key_errors(arn):
-        return b64encode(await cluster.offload(cluster.root_key.wrap, version, secret, _context(arn))).decode()
+        return b64encode(await cluster.offload(cluster.root_key.wrap, version, secret, context_of(arn))).decode()
 
 
-def _context(arn: str) -> bytes:
+def context_of(arn: str) -> bytes:
     return f"kms key {arn}".encode()
 
 

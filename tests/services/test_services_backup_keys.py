@@ -40,12 +40,17 @@ async def offload(work, *arguments):
     return work(*arguments)
 
 
+@pytest.fixture(autouse=True)
+def empty_table_description(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("services.backups.recording.source_table", lambda _table, _now_ms: {})
+
+
 class FakeCluster:
     """The cluster and the lease of one recording. Its KMS is an external one that is never called."""
 
     def __init__(self, directory: Path, kind: str = RECOVERY) -> None:
         self.store, self.root_key = FolderStore(directory / "archive"), open_root_key(str(directory / "root.key"))
-        self.table = SimpleNamespace(name="t", encryption=pb.NOT_ENCRYPTED, key=None, key_problem=None)
+        self.table = SimpleNamespace(name="t", encryption=pb.NOT_ENCRYPTED, key=None, key_problem=None, settings={})
         tables = SimpleNamespace(by_id={0: self.table}, encryption=SimpleNamespace(root_key_id=self.root_key.create()))
         name = recording_name(kind, "id")
         self.copy = SimpleNamespace(tables=tables, recordings={name: pb.Stream(consumer=name)})
