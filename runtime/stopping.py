@@ -1,9 +1,44 @@
-"""Stops a server process on SIGTERM, on SIGINT, or when one of its background tasks fails."""
+"""Stops a server process on SIGTERM or SIGINT, when a background task fails, or when its directory is gone."""
 
 from __future__ import annotations
 
 import asyncio
+import os
 import signal
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+from runtime.logs import get_logger
+
+WATCH_INTERVAL_S: Final = 0.5
+
+
+@contextmanager
+def exiting_without(identity: Path) -> Iterator[None]:
+    """Exit with status 1 if, during the block, the file that identifies a directory disappears or changes."""
+    content, ended = identity.read_bytes(), threading.Event()
+
+    def watch() -> None:
+        while not ended.wait(WATCH_INTERVAL_S):
+            # Other errors, such as too many open files, say nothing about the directory.
+            with suppress(OSError):
+                with suppress(FileNotFoundError, NotADirectoryError):
+                    if identity.read_bytes() == content:
+                        continue
+                if not ended.is_set():
+                    reason = f"{identity.parent} was deleted, moved or replaced while this process was running"
+                    with suppress(OSError):
+                        get_logger().error("directory_gone", reason=reason)
+                    os._exit(1)
+
+    threading.Thread(target=watch, name="directory-watch", daemon=True).start()
+    try:
+        yield
+    finally:
+        ended.set()
 
 
 class StopRequest:

@@ -132,9 +132,10 @@ def _services_maker(
     draw_shared: DrawShared,
     transactions: Mapping[str, TransactionCounts],
     run_task: Callable[[str, Call, dict[str, Any]], None],
-    is_worker: bool,
+    is_temporary: bool,
 ) -> Callable[[Operations], Services]:
-    is_alone = len(settings.routers) == 1 and not (settings.dax.nodes or is_worker)
+    # Any other cluster can gain a router that this one never hears of (docs/decisions/0040).
+    is_alone = is_temporary and len(settings.routers) == 1 and not settings.dax.nodes
     context = AccountContext(draw_shared, clock, dispatcher.call_later, len(settings.routing_zones))
     gate = Gate(port, copy, meter, Throttle(copy, settings.capacity, context))
     together = MeteredTransactions(gate, copy, *_coordinators(dispatcher, copy, rng, transactions))
@@ -180,6 +181,7 @@ def build_core(
     memory_bytes: int = 4 << 30,
     region_transport: RegionTransport | None = None,
     is_worker: bool = False,
+    is_temporary: bool = False,
     node_sources: NodeSources | None = None,
     root_key: RootKey | None = None,
 ) -> RouterCore:
@@ -218,16 +220,14 @@ def build_core(
         draw_shared=lambda *arguments: cluster.part(BucketStore).draw(*arguments),
         transactions=transactions,
         run_task=lambda name, call, request: task_runner.run(name, call, request),
-        is_worker=is_worker,
+        is_temporary=is_temporary,
     )
     admission = Admission(memory, clock.monotonic, dispatcher.call_later)
     operations = Operations(features.OPERATIONS, reader, services_of, admission, authorizer.authorize)
     regions_of = partial(_regions, None if is_worker else router_id, dispatcher, tasks, region_transport)
     offload, root_key = offload or Threads().run, root_key or open_root_key(settings.security.root_key_file)
     new_cluster = partial(Cluster, settings, cluster_id, operations, reader, stores, offload, rng, regions_of)
-    cluster: Cluster = new_cluster(
-        root_key, authorizer, dispatcher.certificates, meter, lambda: dispatcher.reaches_majority
-    )
+    cluster: Cluster = new_cluster(root_key, authorizer, dispatcher.certificates, meter, dispatcher)
     port.attach(cluster)
     task_runner: TaskRunner = TaskRunner(features.TASKS, cluster, operations, tasks)
     write_check = WriteCheck(dispatcher, lambda: tuple(copy.partition_map.replicas) if copy.partition_map else ())

@@ -15,8 +15,9 @@ import uvloop
 from router.access.files import UnusableFile
 from runtime import logs
 from runtime.fault_token import MissingFaultToken, read_token
+from runtime.stopping import exiting_without
 from server.admin.console import RouterIdentity
-from server.cluster_files import add_process_options, load_cluster
+from server.cluster_files import CLUSTER_ID_FILE, add_process_options, load_cluster
 from server.node_file import NodeOptions
 from server.router_process import run
 from topology.settings.cluster import SettingsError
@@ -41,6 +42,8 @@ def main(arguments: list[str] | None = None) -> int:
     add_process_options(parser, "router")
     # Used by `trizone upgrade`: connect to the nodes, report readiness on this descriptor, then wait for the ports.
     parser.add_argument(TAKE_OVER_OPTION, type=int, dest="ready_descriptor", help=argparse.SUPPRESS)
+    # The router of a temporary cluster, which `trizone router add` replaces before it starts another one.
+    parser.add_argument("--temporary", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args(arguments)
     try:
         settings, cluster_id = load_cluster(options.config)
@@ -52,7 +55,7 @@ def main(arguments: list[str] | None = None) -> int:
     logs.configure(component=f"router:{options.id}", level=settings.logging.level)
     folder = options.config.resolve().parent
     fault_token = _fault_token(folder, is_enabled=settings.fault_injection.enabled)
-    identity = RouterIdentity(options.id, cluster_id, folder, fault_token)
+    identity = RouterIdentity(options.id, cluster_id, folder, fault_token, options.temporary)
     node_options = NodeOptions(options.state or folder, options.join)
 
     def worker_options(addresses: list[str]) -> list[str]:
@@ -61,7 +64,8 @@ def main(arguments: list[str] | None = None) -> int:
 
     try:
         sources = node_options.sources(options.id, cluster_id)
-        return uvloop.run(run(settings, identity, sources, worker_options, options.ready_descriptor))
+        with exiting_without(folder / CLUSTER_ID_FILE):
+            return uvloop.run(run(settings, identity, sources, worker_options, options.ready_descriptor))
     except (OSError, UnusableFile) as error:
         logs.get_logger().error("router_failed", reason=str(error))
         return 1

@@ -92,6 +92,7 @@ def build(
         stores=stores_of(settings, identity.folder),
         memory_bytes=memory_bytes,
         node_sources=node_sources,
+        is_temporary=identity.is_temporary,
     )
     large = LargeCalls.on_threads(asyncio.get_running_loop())
     core.operations.read_in_threads(large)

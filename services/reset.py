@@ -53,7 +53,7 @@ class ResetRequest:
     regions: Collection[str] = ()
     # The tables to empty instead of deleting, as a map from table id to expected revision.
     kept: Mapping[int, int] = field(default_factory=dict)
-    # Whether this router is the only router or cache node that serves clients.
+    # Whether no region that is being reset has a second router or a cache node.
     has_one_router: bool = False
 
 
@@ -63,7 +63,7 @@ async def reset(cluster: Cluster, request: ResetRequest, authorize: Callable[[],
     Raises DynamoError, StoreUnavailable, or any error from `authorize`.
     """
     # With a single router, a catalog copy that has the previous reset's tables is current for all client changes.
-    if not (request.has_one_router and request.kept and request.kept.keys() <= cluster.copy.tables.by_id.keys()):
+    if not (_is_alone(cluster, request) and request.kept and request.kept.keys() <= cluster.copy.tables.by_id.keys()):
         await cluster.confirm()
     authorize()
     _check(cluster, request)
@@ -87,12 +87,16 @@ def is_predictable(cluster: Cluster, request: ResetRequest) -> bool:
     kept = [table for table in user_tables(cluster) if request.kept.get(table.table_id) == table.revision]
     ids = len(cluster.copy.catalog.retired_ids) + sum(1 + len(table.indexes) for table in user_tables(cluster))
     return (
-        request.has_one_router
+        _is_alone(cluster, request)
         and tables.find(SYSTEM_REGION, TABLE) is None
         and len(kept) == len(request.kept)
         and all(can_retire(cluster.copy.records.tables.by_id[table.table_id]) for table in kept)
         and ids < RETIRED_IDS_MAX
     )
+
+
+def _is_alone(cluster: Cluster, request: ResetRequest) -> bool:
+    return request.has_one_router and cluster.services.is_lone_test_router
 
 
 def user_tables(cluster: Cluster) -> list[TableInfo]:
@@ -120,7 +124,7 @@ async def _reset_catalog(cluster: Cluster, request: ResetRequest) -> None:
     command = pb.Reset(number=cluster.copy.catalog.resets + 1, keeps_backups=request.keeps_backups)
     if cluster.copy.level >= EMPTYING_LEVEL:
         command.MergeFrom(
-            pb.Reset(kept=request.kept, has_one_router=request.has_one_router, now_ms=cluster.clock.wall_ms())
+            pb.Reset(kept=request.kept, has_one_router=_is_alone(cluster, request), now_ms=cluster.clock.wall_ms())
         )
     result = await cluster.command(pb.CatalogCommand(reset=command))
     if result.outcome != pb.CATALOG_OK:

@@ -193,6 +193,9 @@ def add_router(folder: ClusterFolder, cluster: Supervisor, az: str = "", *, take
         folder.write_members(members.with_router(router))
     try:
         prepare_files(folder.settings())
+        if folder.is_temporary and len(settings.routers) == 1 and like.id in cluster.running():
+            # It changes tables in one step, which is safe only while it is alone.
+            cluster.replace_router(like.id)
         cluster.start_one(router_id)
     except CommandError, InterruptedByUser:
         with folder.changing_members() as members:

@@ -186,7 +186,7 @@ def handle_catalog_command(
     """Add a catalog command to the entry. The catalog validates it when the entry is applied."""
     command = catalog_pb2.CatalogCommand.FromString(operation.item)
     for change in (command.create_table, command.delete_table, command.reset):
-        # The router's settings are from its start, and another router may have been added since.
+        # The router's settings are from its start, and someone may have started another router by hand.
         if change.has_one_router and not session.is_only_router():
             change.has_one_router = False
     proposal.entry.catalog_commands.append(command)

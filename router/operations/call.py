@@ -166,7 +166,7 @@ class Services:
     accepts_empty_parameters: bool = False
     # Whether the writes of a batch may be sent as one operation, and so share one result.
     shares_rows: bool = True
-    # Whether this is the only process that serves clients, in a cluster that puts speed before durability.
+    # Whether this is the only process that serves clients, in a temporary cluster that does not sync.
     is_lone_test_router: bool = False
     # Set by Operations, for operations that authorize the parts of a request one by one.
     authorize: Authorize = refuse_checked_callers

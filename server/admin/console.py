@@ -95,6 +95,7 @@ class RouterIdentity:
     folder: Path
     # Empty if fault injection is off or this router cannot read the token.
     fault_token: str = ""
+    is_temporary: bool = False
 
 
 class RouterConsole:

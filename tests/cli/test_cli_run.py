@@ -184,6 +184,20 @@ def test_a_temporary_cluster_is_deleted_when_it_stops(sandbox, ending):
     assert sandbox.leftovers() == []
 
 
+def test_a_temporary_cluster_restarts_its_only_router_before_it_gets_a_second_one(sandbox):
+    text = sandbox.run("up", "--temporary", "--http-port", "0", "--detach")[1]
+    data = re.search(r"--data (\S+)", text)[1]
+    try:
+        first = identify("r1", int(re.search(r"router r1 .* started, pid (\d+)", text)[1]))
+        assert "--temporary" in " ".join(psutil.Process(first.pid).cmdline())
+        status, added, _ = sandbox.run("router", "add", "--data", data)
+        assert (status, first.is_alive) == (0, False)
+        assert re.findall(r"router (r.) is serving", added) == ["r1", "r2"]
+    finally:
+        sandbox.run("down", "--data", data)
+    assert sandbox.leftovers() == []
+
+
 def test_temporary_cluster_on_a_busy_port_suggests_a_command_with_another_port(sandbox):
     with socket.create_server(("127.0.0.1", 0)) as busy:
         _, _, err = sandbox.run("up", "--temporary", "--http-port", str(busy.getsockname()[1]))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from copy import copy
+from functools import partial
 
 import pytest
 from scripted_cluster import ScriptedCluster, kill
@@ -130,7 +131,46 @@ def test_a_router_that_started_alone_takes_the_usual_steps_once_there_is_another
     assert cluster.newest_catalog().cleanups == 0
 
 
+def replace_table(cluster):
+    cluster.request("DeleteTable", TableName="Plain")
+    cluster.request("CreateTable", **table_definition("Plain", "k"))
+
+
+def empty_table(cluster):
+    table, asking = router(cluster, "r2").copy.tables.find(REGION, "Plain"), cluster.routers["r2"].process
+    request = ResetRequest(keeps_backups=False, kept={table.table_id: table.revision}, has_one_router=True)
+    cluster.complete(run_on(asking.loop, reset(asking.core.cluster, request, lambda: None)))
+
+
+@pytest.mark.parametrize("change", [replace_table, empty_table])
+def test_a_router_that_no_node_knows_of_loses_no_write_to_a_table_that_was_replaced(cluster, change):
+    first, added = cluster.routers["r2"], cluster.routers["r1"]
+    first.settings = first.settings.model_copy(update={"routers": (first.settings.router("r2"),), "durability": "os"})
+    first.crash()
+    cluster.poll_until(lambda: first.process is not None and first.process.core.copy.version)
+    cluster.create_table("Plain")
+    added.process.pause(60.0)
+    for node_id in cluster.machines:
+        # The nodes' keepalives get no response.
+        cluster.pipes.reset("r1", node_id)
+    cluster.run_for(9.0)
+    assert {one.router_id for machine in cluster.machines.values() for one in machine.process.host.sessions} == {"r2"}
+    # Dropping the rows of this table delays the next drop.
+    cluster.request("CreateTable", **table_definition("Other", "k"))
+    cluster.request("DeleteTable", TableName="Other")
+    change(cluster)
+    items = [cluster.key_in(partition) for partition in (1, 2, 3)]
+    send = partial(cluster.clients.send, "r1", "PutItem")
+    puts = [cluster.spawn(send({"TableName": "Plain", "Item": item}, 60.0)) for item in items]
+    cluster.run_for(0.001)
+    added.process.end_pause()
+    cluster.run_until(lambda: all(put.done() for put in puts))
+    assert all(put.result().is_ok for put in puts)
+    assert cluster.request("Scan", TableName="Plain", ConsistentRead=True)["Count"] == len(items)
+
+
 def test_a_reset_takes_the_usual_steps_if_its_caller_has_overlooked_a_router(cluster):
+    claim_to_be_alone(cluster, "r2")
     request = ResetRequest(keeps_backups=False, has_one_router=True)
     asking = cluster.routers["r2"].process
     cluster.complete(run_on(asking.loop, reset(asking.core.cluster, request, lambda: None)))
