@@ -7,6 +7,7 @@ node was removed from the cluster, 1 if it could not continue safely, 2 for inva
 from __future__ import annotations
 
 import sys
+from contextlib import nullcontext
 
 from node.process.configuration import read_options
 from node.process.startup import run_or_rebuild
@@ -14,6 +15,7 @@ from replication.raft.engine import check_engine
 from runtime import logs
 from runtime.garbage import tune_allocator_for_tls
 from runtime.open_files import allow_open_files
+from runtime.stopping import exiting_without
 
 # RocksDB keeps a few files open for every 64 MiB of data, and each router and peer needs a connection.
 OPEN_FILES_WANTED = 8192
@@ -26,7 +28,8 @@ def main() -> None:
     allow_open_files(OPEN_FILES_WANTED)
     if start.certificates is not None:
         tune_allocator_for_tls()
-    run_or_rebuild(start)
+    with exiting_without(start.id_file) if start.id_file else nullcontext():
+        run_or_rebuild(start)
 
 
 if __name__ == "__main__":

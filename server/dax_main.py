@@ -12,7 +12,8 @@ import uvloop
 
 from router.access.files import UnusableFile
 from runtime import logs
-from server.cluster_files import add_process_options, load_cluster
+from runtime.stopping import exiting_without
+from server.cluster_files import CLUSTER_ID_FILE, add_process_options, load_cluster
 from server.dax_process import run
 from server.node_file import NodeOptions
 from topology.settings.cluster import SettingsError
@@ -32,7 +33,8 @@ def main(arguments: list[str] | None = None) -> int:
     folder = options.config.resolve().parent
     try:
         sources = NodeOptions(options.state or folder, options.join).sources(own.id, cluster_id)
-        return uvloop.run(run(settings, own, cluster_id, folder, sources))
+        with exiting_without(folder / CLUSTER_ID_FILE):
+            return uvloop.run(run(settings, own, cluster_id, folder, sources))
     except (OSError, UnusableFile) as error:
         logs.get_logger().error("cache_node_failed", reason=str(error))
         return 1

@@ -18,6 +18,7 @@ from local.base.invocation import TRIZONE
 from local.base.processes import ProcessTable
 from local.data_dir.folder import ClusterFolder
 from local.data_dir.ownership import busy_ports, require_own_ports
+from local.settings.ports import holder_of
 from local.status.inspection import inspect_cluster
 from local.status.text import summary, write_problem_lines
 from node.storage.identity import READABLE_FORMATS, STORAGE_FORMAT
@@ -161,8 +162,6 @@ def port_finding(
     busy = [port for port in busy_ports(settings, running, is_free) if not is_new or port.key == "http_port"]
     if not busy:
         return good("ports", "free, or in use by this cluster")
-    taken = ", ".join(f"{port} ({member}.{key})" for member, key, port in busy)
-    advice = (
-        f"stop that program (see `ss -ltnp`), or choose another HTTP port with `{TRIZONE} up{option} --http-port N`"
-    )
-    return problem("ports", f"in use by another program: {taken}", advice)
+    taken = ", ".join(f"{port} ({member}.{key}) by {holder_of(port)}" for member, key, port in busy)
+    advice = f"stop that program, or choose another HTTP port with `{TRIZONE} up{option} --http-port N`"
+    return problem("ports", f"in use: {taken}", advice)

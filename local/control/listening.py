@@ -5,6 +5,7 @@ Invariant: the port accepts connections as soon as its address is known. The fir
 
 from __future__ import annotations
 
+import errno
 import signal
 import socket
 from collections.abc import Iterator
@@ -14,6 +15,7 @@ from local.base.errors import EXIT_USAGE, CommandError
 from local.base.processes import ProcessTable, identify, module_command, reap, send, start, wait_for_end
 from local.control.access import control_directory
 from local.data_dir.folder import ClusterFolder
+from local.settings.ports import holder_of
 from local.start.running import Running
 from local.supervision.supervisor import WATCH_INTERVAL_S, Supervisor
 from runtime.files import write_atomically
@@ -36,7 +38,8 @@ def listen(folder: ClusterFolder, port: int, host: str = "") -> socket.socket:
     try:
         listener = socket.create_server((host, port), family=family, backlog=BACKLOG, dualstack_ipv6=host == "::")
     except OSError as error:
-        message = f"cannot serve the control API on port {port}: {error.strerror}"
+        reason = f"it is in use by {holder_of(port)}" if error.errno == errno.EADDRINUSE else error.strerror
+        message = f"cannot serve the control API on port {port}: {reason}"
         raise CommandError(message, hint="choose another port with --control-port", exit_code=EXIT_USAGE) from error
     control_directory(folder).mkdir()
     address = f"{settings.scheme}://{join_address(public, listener.getsockname()[1])}"

@@ -17,7 +17,7 @@ from local.base.errors import CommandError
 from local.base.invocation import option
 from local.base.processes import ProcessTable
 from local.data_dir.folder import ClusterFolder, JoinedNode
-from local.settings.ports import is_free
+from local.settings.ports import holder_of, is_free
 from local.settings.resolve import IsFree
 from runtime.system.processes import UNREADABLE
 from topology.base.addresses import is_loopback
@@ -68,7 +68,7 @@ def require_own_ports(root: ClusterFolder, *, of_copies_only: bool = False) -> N
                 raise CommandError(f"{problem} another copy of the cluster, in {twin.path}", hint=hint)
             if not of_copies_only:
                 hint = "stop that process, or pass the data directory of that cluster as --data"
-                raise CommandError(f"{problem} another cluster or program", hint=hint)
+                raise CommandError(f"{problem} {holder_of(busy[0].port)}", hint=hint)
 
 
 def _clusters(root: ClusterFolder) -> list[ClusterFolder]:

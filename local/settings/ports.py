@@ -10,13 +10,16 @@ import os
 import re
 import socket
 from collections.abc import Callable, Collection, Mapping
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from hashlib import blake2b
 from pathlib import Path
+
+import psutil
 
 from local.base.errors import EXIT_USAGE, CommandError
 from runtime.listening import reachable_host
 from runtime.system.ports import BIND_FINDS_ALL_LISTENERS, claim_port, first_ephemeral_port, remove_stale_claims
+from runtime.system.processes import UNREADABLE
 
 # Automatically chosen ports range from here to just below the kernel's ephemeral ports. A router that keeps dialing a
 # dead node's ephemeral port would eventually get it as its source port and connect to itself, and the node could not
@@ -102,6 +105,17 @@ def free_ports(folder: Path, host: str, count: int, taken: Collection[int], clai
         f"cannot find {count} consecutive free ports between {min(ports)} and {max(ports)}",
         hint=f"stop the processes that use these ports, or set {RANGE_VARIABLE}",
     )
+
+
+def holder_of(port: int) -> str:
+    """Describe the process that listens on `port`. Only root can see the sockets of other users."""
+    for process in psutil.process_iter():
+        with suppress(*UNREADABLE):
+            if any(one.status == psutil.CONN_LISTEN and one.laddr[1:2] == (port,) for one in process.net_connections()):
+                # Only our own command lines are shown, because others may hold secrets.
+                ours = re.search(r" (node|router|dax) --config[ =](.+?) --id[ =](\S+)", " ".join(process.cmdline()))
+                return f"{f'{ours[3]} of {Path(ours[2]).parent}' if ours else process.name()} (pid {process.pid})"
+    return "another process"
 
 
 def is_own_host(host: str) -> bool:

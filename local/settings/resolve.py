@@ -1,6 +1,6 @@
 """Resolves the user's cluster.yaml into the settings that processes read: free ports and no `auto`.
 
-The module is pure, because the caller supplies the port check. Invariants: a data directory keeps its ports from one
+The result is pure, because the caller supplies the port check. Invariants: a data directory keeps its ports from one
 `up` to the next. Settings that are incompatible with the stored data are rejected before anything starts.
 """
 
@@ -13,6 +13,7 @@ from typing import Literal
 
 from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import DEFAULT_COMMANDS, Commands
+from local.settings.ports import holder_of
 from topology.settings.cluster import ClusterSettings
 
 # Takes a host and a port, and returns whether a process can bind them now.
@@ -285,11 +286,11 @@ def _require_free(use: PortUse, host: str, port: int, is_free: IsFree, commands:
         return
     if use.key == HTTP_PORT:
         raise CommandError(
-            f"port {port} for router {use.member} is in use by another process",
+            f"port {port} for router {use.member} is in use by {holder_of(port)}",
             hint=f"stop that process, or choose another port: {commands.up} --http-port {min(port + 1000, 65000)}",
         )
     raise CommandError(
-        f"port {port} of node {use.member} is in use by another process",
+        f"port {port} of node {use.member} is in use by {holder_of(port)}",
         hint="stop that process; the port cannot change, because other nodes and routers use it to reach this node",
     )
 
@@ -298,7 +299,7 @@ def _require_free_for_cache(use: PortUse, host: str, port: int, is_free: IsFree,
     """Raise CommandError if a cache node's port is busy. Running processes know this port, so no other will do."""
     if not is_free(host, port):
         raise CommandError(
-            f"port {port} of cache node {use.member} is in use by another process",
+            f"port {port} of cache node {use.member} is in use by {holder_of(port)}",
             hint=f"stop that process, or run `{commands.down}` so that the next start can choose another port",
         )
 
@@ -348,7 +349,7 @@ def _check_links(
                 other = given.get((link.host, port))
                 if other or not is_free(link.host, port):
                     raise CommandError(
-                        f"port {port} of private link {link.name} is in use by {other or 'another process'}",
+                        f"port {port} of private link {link.name} is in use by {other or holder_of(port)}",
                         hint="free the port, or change it in the settings file",
                     )
 

@@ -1,8 +1,11 @@
 """Keeps a founding node that has lost its data from acting as if it were new (docs/decisions/0036).
 
-Such a node could vote twice in a term. Two such nodes would found a second cluster, whose log entries have the same
-terms and indexes as the third node's. Each founder therefore gives its first data directory a random id, and nodes
-exchange all known ids before any other message. Nodes that disagree about an id refuse each other's streams.
+Such a node could vote twice in a term, and two of them would found a second cluster. An empty founder therefore does
+nothing until every other founder has confirmed that it does not know it.
+
+A directory can still be put back after all founders were emptied, and its log entries then have the same terms and
+indexes as the new cluster's. Each founder therefore gives its first data directory a random id, and nodes exchange all
+known ids before any other message. Nodes that disagree about an id refuse each other's streams.
 
 The ids are stored in META `directories`, as a JSON object keyed by node.
 """
@@ -11,27 +14,37 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
+import os
 from collections.abc import Callable, Container, Mapping
 from functools import partial
 from typing import Final
 
 import orjson
 
-from node.membership.joining import CALL_TIMEOUT_S, fetch_status
+from node.membership.joining import CALL_TIMEOUT_S, RETRY_S, fetch_status
 from node.storage.identity import DataMismatch, has_format_of
 from replication.log.marks import read_mark
 from replication.ports import Family, Store, StoreReader
+from runtime.logs import get_logger
 from topology.base.ring import PARTITIONS_MAX
 from topology.settings.certificates import certificates_of
-from topology.settings.cluster import ClusterSettings
-from wire import data_pb2
+from topology.settings.cluster import ClusterSettings, NodeSettings
+from topology.status.recovery import awaiting_founders
+from wire import data_pb2, services
+from wire.http2.server import PipeServer
 from wire.http2.unary import UnaryChannel
-from wire.levels import DIRECTORY_IDS_LEVEL
+from wire.levels import DIRECTORY_IDS_LEVEL, LEVEL
 from wire.tls_roles import NODE
+
+log = get_logger()
 
 _KEY: Final = b"directories"
 # An unresponsive founder delays a restart by this long. Its ids are compared later, when it connects.
 RESTART_TIMEOUT_S: Final = 0.5
+# The founders of a new cluster usually start together, and a test waits for them.
+_QUICK_RETRY_S: Final = 0.005
+_QUICK_ATTEMPTS: Final = 200
 
 
 def stored_directories(store: StoreReader) -> dict[str, int]:
@@ -114,14 +127,41 @@ async def _founder_statuses(
     return [status for status in replies if status is not None and status.cluster_id == cluster_id]
 
 
-async def check_first_start(settings: ClusterSettings, node_id: str, cluster_id: str) -> None:
-    """Check a start on an empty directory. Raises DataMismatch if another founder has seen this node before."""
-    for status in await _founder_statuses(settings, node_id, cluster_id, CALL_TIMEOUT_S):
-        if node_id in status.founders_met or node_id in status.first_directories:
-            raise DataMismatch(
-                f"node {node_id} has run in this cluster before, but its data directory is empty; "
-                "if its data is lost, start it with --rebuild"
-            )
+async def await_founders(settings: ClusterSettings, node: NodeSettings, cluster_id: str) -> None:
+    """Wait until every other founder has confirmed that this empty node is new. Raises DataMismatch if it is not.
+
+    Meanwhile the node serves only its status, which is how it confirms the same to the other empty founders.
+    """
+    awaited = {other.id for other in settings.nodes} - {node.id}
+
+    async def own_status(_request: object, _context: object) -> data_pb2.NodeStatus:
+        status = data_pb2.NodeStatus(node_id=node.id, az=node.az, cluster_id=cluster_id, pid=os.getpid())
+        status.program_level = LEVEL
+        status.awaited_founders.extend(sorted(awaited))
+        return status
+
+    certificates = certificates_of(settings, NODE, node.id)
+    server = PipeServer(tls=certificates.server("h2", "required") if certificates is not None else None)
+    handlers = services.unary_handlers({services.ADMIN_STATUS: (data_pb2.StatusRequest.FromString, own_status)})
+    server.add_generic_rpc_handlers(handlers)
+    services.listen(server, node.bind_host, node.port)
+    await server.start()
+    try:
+        for attempt in itertools.count():
+            for status in await _founder_statuses(settings, node.id, cluster_id, CALL_TIMEOUT_S):
+                if node.id in status.founders_met or node.id in status.first_directories:
+                    raise DataMismatch(
+                        f"node {node.id} has run in this cluster before, but its data directory is empty; "
+                        "if its data is lost, start it with --rebuild"
+                    )
+                awaited.discard(status.node_id)
+            if not awaited:
+                return
+            if attempt == _QUICK_ATTEMPTS:
+                log.warning("founders_awaited", reason=awaiting_founders(node.id, sorted(awaited)).text)
+            await asyncio.sleep(_QUICK_RETRY_S if attempt < _QUICK_ATTEMPTS else RETRY_S)
+    finally:
+        await server.stop(grace=RETRY_S)
 
 
 async def check_restart(settings: ClusterSettings, node_id: str, cluster_id: str, store: StoreReader) -> None:
@@ -131,7 +171,7 @@ async def check_restart(settings: ClusterSettings, node_id: str, cluster_id: str
     """
     if known := stored_directories(store):
         for status in await _founder_statuses(settings, node_id, cluster_id, RESTART_TIMEOUT_S):
-            # A lone emptied node has founded nothing. It stops itself when this node connects.
+            # A node that has founded nothing yet stops itself when this node connects.
             has_cluster = status.catalog_version or any(replica.applied_index > 1 for replica in status.replicas)
             if has_cluster and (differing := _differing(known, status.first_directories)):
                 raise DataMismatch(_explain(node_id, status.node_id, differing))

@@ -38,6 +38,7 @@ log = logs.get_logger()
 EXIT_UNSAFE = 1
 EXIT_USAGE = 2
 DAMAGE_OPTION = "--damage"
+_CLUSTER_ID = "cluster-id"
 # Replaces the boot id of the machine, to rehearse a power cut.
 BOOT_ID_VARIABLE = "TRIZONE_BOOT_ID"
 
@@ -63,6 +64,8 @@ class StartOptions:
     enrollment: Enrollment | None = None
     # None if the cluster does not use TLS.
     certificates: Certificates | None = None
+    # The file next to --config that holds the cluster's id.
+    id_file: Path | None = None
 
 
 def _name(text: str) -> str:
@@ -141,6 +144,7 @@ def read_options(arguments: list[str]) -> StartOptions:
     except KeyError as error:
         parser.exit(EXIT_USAGE, f"{options.config}: {error.args[0]}\n")
     start = dataclasses.replace(start, boot_id=os.environ.get(BOOT_ID_VARIABLE) or boot_id())
+    start = dataclasses.replace(start, id_file=options.config and options.config.parent / _CLUSTER_ID)
     return dataclasses.replace(
         start, rebuild=options.rebuild, damage=options.damage, leaves=options.leave_on_stop, certificates=certificates
     )
@@ -151,7 +155,7 @@ def _start_options(options: argparse.Namespace) -> StartOptions:
     if options.config is not None:
         settings = load_settings(read_limited(options.config), str(options.config))
         founder = settings.node(options.id) if options.data is None else None
-        cluster_id = qualified((options.config.parent / "cluster-id").read_text().strip(), settings.account_id)
+        cluster_id = qualified((options.config.parent / _CLUSTER_ID).read_text().strip(), settings.account_id)
         fault_token = read_token(options.config.parent) if settings.fault_injection.enabled else ""
         if founder is not None:
             return StartOptions(settings, founder, cluster_id, options.config.parent / founder.data_folder, fault_token)

@@ -13,7 +13,7 @@ from typing import NoReturn
 import uvloop
 
 from node.encryption.keys import check_store_keys, keys_in
-from node.membership.founding import check_first_start, check_restart
+from node.membership.founding import await_founders, check_restart
 from node.membership.home import removal_mark
 from node.process.configuration import DAMAGE_OPTION, EXIT_UNSAFE, EXIT_USAGE, StartOptions, memory_plan
 from node.process.wiring import NodeProcess, stop_now
@@ -21,7 +21,7 @@ from node.storage.boots import BOOT_KEY
 from node.storage.damaged_store import SetAsideFailed, must_rebuild, note_damage, noted_damage, set_aside
 from node.storage.errors import StoreDamaged, StoreError
 from node.storage.flushing import slots_of_zone
-from node.storage.identity import DataMismatch
+from node.storage.identity import DataMismatch, identity_in
 from node.storage.rocks import RocksStore
 from replication.invariants import RaftInvariantBroken
 from replication.log.records import JournalCorrupt
@@ -30,6 +30,7 @@ from runtime import logs
 from runtime.clock import SystemClock
 from runtime.files import is_empty
 from runtime.root_key import RootKeyUnavailable, open_root_key
+from runtime.stopping import exiting_without
 from topology.catalog.state_machine import bootstrap_catalog
 
 log = logs.get_logger()
@@ -63,9 +64,10 @@ def run_or_rebuild(start: StartOptions) -> None:
 
 def run(start: StartOptions) -> None:
     """Open the store and serve until stopped. Raises DataMismatch, StoreDamaged or JournalCorrupt at startup."""
-    is_first_start = start.enrollment is None and not start.rebuild and is_empty(start.folder)
-    if is_first_start:
-        uvloop.run(check_first_start(start.settings, start.node.id, start.cluster_id))
+    may_found = start.enrollment is None and not start.rebuild
+    # Wait before the store is created, so that the real directory can still be put in this one's place.
+    if is_first_start := may_found and is_empty(start.folder):
+        uvloop.run(await_founders(start.settings, start.node, start.cluster_id))
     keys = keys_in(start.folder, open_root_key(start.settings.security.root_key_file))
     memory, storage = memory_plan(start), start.settings.storage
     zones = {node.az for node in (*start.settings.nodes, start.node)}
@@ -87,7 +89,9 @@ def run(start: StartOptions) -> None:
         log.error("store_damaged", folder=str(start.folder), reason=store.cut)
 
     async def serve() -> None:
-        if start.enrollment is None:
+        if may_found and not (is_first_start or store.cut) and identity_in(store) is None:
+            await await_founders(start.settings, start.node, start.cluster_id)
+        elif start.enrollment is None:
             await check_restart(start.settings, start.node.id, start.cluster_id, store)
         process = NodeProcess(start, store, keys, memory)
         if is_first_start:
@@ -95,7 +99,9 @@ def run(start: StartOptions) -> None:
         await process.serve()
 
     try:
-        uvloop.run(serve())
+        # RocksDB would keep acknowledging writes to deleted files. It writes this one once, with a random id.
+        with exiting_without(start.folder / "IDENTITY"):
+            uvloop.run(serve())
     except StoreDamaged, JournalCorrupt:
         _close_damaged(store)
         raise

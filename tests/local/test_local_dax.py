@@ -116,7 +116,7 @@ def test_dax_nodes_avoid_their_default_ports_if_the_http_port_is_customized(firs
 
 def test_doctor_reports_a_cache_node_port_used_by_another_program() -> None:
     found = port_finding(ADVERTISED, frozenset(), lambda _, port: port not in (7301, 9111), is_new=False, option="")
-    assert found.text == "in use by another program: 7301 (d1.peer_port)"
+    assert found.text == "in use: 7301 (d1.peer_port) by another process"
 
 
 def test_router_certificate_includes_the_hosts_of_cache_nodes() -> None:

@@ -30,10 +30,17 @@ def loss_time(since_ms: int, time_text: Callable[[int], str]) -> str:
     return time_text(since_ms) if since_ms > 1 else "an unknown time"
 
 
+def awaiting_founders(node_id: str, founders: Sequence[str]) -> Problem:
+    detail = "start every node; if this one had data, stop it and restore its directory, or start it with --rebuild"
+    return Problem("founding", f"node {node_id} is empty, and waits to hear from {listed(founders)}", detail)
+
+
 def recovery_problems(nodes: Sequence[NodeStatus], command: Command = "trizone {}".format) -> Iterator[Problem]:
     """Yield one problem for all partitions that have the same cause and remedy. `nodes` are those that respond."""
     found: dict[tuple[str, str, str], list[int]] = {}
     for node in nodes:
+        if node.awaited_founders:
+            yield awaiting_founders(node.node_id, node.awaited_founders)
         for partition, divergence in node.diverged.items():
             detail = "it does not serve that data, and is setting it aside"
             if divergence.problem:
