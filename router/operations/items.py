@@ -40,6 +40,8 @@ from router.routing.pending import Failure
 from topology.catalog.tables import TableInfo
 from wire import data_pb2
 
+WRITE_TOO_OLD = "The write was issued too long ago for the cluster to detect a duplicate. This attempt had no effect"
+
 
 def failure_error(failure: Failure) -> DynamoError:
     """Return the client error for an operation that ended without a result from a node."""
@@ -49,7 +51,7 @@ def failure_error(failure: Failure) -> DynamoError:
         return service_unavailable(
             "The cluster is overloaded. The request had no effect; reduce the request rate and retry"
         )
-    return service_unavailable()
+    return service_unavailable(WRITE_TOO_OLD) if failure is Failure.FORGOTTEN else service_unavailable()
 
 
 def result_error(result: data_pb2.Result) -> DynamoError:

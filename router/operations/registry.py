@@ -118,10 +118,7 @@ class _Entry:
 class _NativeCall:
     """The call for a native operation that a PartiQL statement runs. A retry repeats only this operation."""
 
-    __slots__ = ("body", "catalog_confirmed", "inner", "metric", "name", "request", "subject", "target")
-
-    # A statement is not a single write, so it has no client-assigned write ID.
-    client_write = None
+    __slots__ = ("body", "catalog_confirmed", "client_write", "inner", "metric", "name", "request", "subject", "target")
 
     def __init__(self, name: str, inner: Call, request: dict[str, Any]) -> None:
         self.name = name
@@ -132,6 +129,8 @@ class _NativeCall:
         self.metric = inner.metric
         self.subject = inner.subject
         self.catalog_confirmed = inner.catalog_confirmed
+        # A statement is not a single write, so its operations have no client-assigned write ID.
+        self.client_write = inner.client_write if inner.client_write and inner.target == target_of(name) else None
 
     @property
     def caller(self) -> Caller:

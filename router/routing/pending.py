@@ -38,6 +38,7 @@ class Failure(Enum):
     UNKNOWN = auto()  # the write may have been applied, or may still be
     NOT_DONE = auto()  # no effect: there was no leader, replica or quorum before the deadline
     OVERLOADED = auto()  # no effect: a queue was full
+    FORGOTTEN = auto()  # no effect: the partition no longer knows whether it has applied this client's request id
     MOVED = auto()  # no effect: the partition has split, and the router's map now has the children
 
 

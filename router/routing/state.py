@@ -170,7 +170,7 @@ class RoutingState:
             return
         if status == pb.FORGOTTEN:
             # For a client's first attempt (CLIENT), FORGOTTEN only means that it arrived too late and was not applied.
-            self._give_up(pending, Failure.NOT_DONE if pending.owner == pb.CLIENT else Failure.UNKNOWN)
+            self._give_up(pending, Failure.FORGOTTEN if pending.owner == pb.CLIENT else Failure.UNKNOWN)
             return
         # From here on, the operation is a read or was never proposed, so it is safe to retry.
         pending.sent = False

@@ -124,7 +124,11 @@ class _Tally:
 
 @dataclass(frozen=True, slots=True)
 class Batcher:
-    """Splits objects into batches. A batch ends with the record that reaches `records_max` or `bytes_max`."""
+    """Splits objects into batches. A batch ends with the record that reaches `records_max` or `bytes_max`.
+
+    It also ends before a key for which it has a conditional record. Otherwise a resumed job could evaluate a failed
+    condition again after the later record was written.
+    """
 
     store: ObjectStore
     reader: FileReader
@@ -158,6 +162,7 @@ class Batcher:
             yield Batch(name, start, [etag], is_last=True)
             return
         batch, size_bytes, tally, shown_bytes = Batch(name, start._replace(etag=etag)), 0, _Tally(), 0
+        guarded: set[bytes] = set()
         with self._content(name, tally) as content:
             for index, one in enumerate(self.reader.read(content)):
                 read_bytes = _progress_bytes(stored_bytes, tally.size_bytes)
@@ -165,13 +170,16 @@ class Batcher:
                     if index % _STEP_RECORDS == 0:
                         yield read_bytes
                     continue
-                if len(batch.records) >= self.records_max or size_bytes >= self.bytes_max:
+                is_full = len(batch.records) >= self.records_max or size_bytes >= self.bytes_max
+                if is_full or (isinstance(one, Put) and one.key in guarded):
                     batch.read_bytes = read_bytes
                     yield batch
-                    batch, size_bytes = Batch(name, batch.end), 0
+                    batch, size_bytes, guarded = Batch(name, batch.end), 0, set()
                 batch.records.append(one)
                 if isinstance(one, Put):
                     size_bytes += len(one.key) + len(one.record) + len(one.condition)
+                    if one.condition != b"{}":
+                        guarded.add(one.key)
                 elif read_bytes > shown_bytes:
                     # Report progress, because each fault may have skipped many megabytes.
                     yield (shown_bytes := read_bytes)

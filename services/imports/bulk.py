@@ -1,8 +1,8 @@
 """The job of StartBulkPutItems.
 
-Invariants: after a restart, only the batch that follows the saved position can be written a second time. The flag
-`in_doubt` is saved before any batch is written, so the restarted job knows of that risk. An operation ends only after
-its manifest is written, or else reports that the manifest is not available.
+Invariants: after a restart, only the batch that follows the saved position can be partly written. If so, `in_doubt` is
+a hybrid time that precedes all its writes. An operation ends only after its manifest is written, or else reports that
+the manifest is not available.
 """
 
 from __future__ import annotations
@@ -53,7 +53,6 @@ class _BulkPut:
         self._description: Json = lease.job.spec["asked"]
         self._intake = Intake(context, lease, self._description["InputS3Configuration"], self._check_table)
         self._is_cancelled = "is_cancelled" in lease.job.spec
-        self._in_doubt: bool = self._progress.get("in_doubt", False)
 
     async def run(self) -> None:
         """Write the items and the manifest, and record the outcome. Raises Stopped."""
@@ -67,7 +66,8 @@ class _BulkPut:
                 bucket = await intake.interruptibly(cluster.offload(open_output))
                 output = BulkOutput(cluster, self._lease, bucket)
                 result = _CANCELLED if is_cancelled else await self._write_all(source, output)
-                await output.write_manifest(intake.objects, intake.position, is_position_exact=not self._in_doubt)
+                is_exact = not self._progress.get("in_doubt")
+                await output.write_manifest(intake.objects, intake.position, is_position_exact=is_exact)
         except ImportFailed as error:
             status, code = _CANCELLED[:2] if is_cancelled else ("FAILED", error.code)
             await intake.end(status, code, f"Manifest is not available. {error}")
@@ -87,9 +87,7 @@ class _BulkPut:
     async def _write_all(self, source: ObjectStore, output: BulkOutput) -> tuple[str, str, str]:
         cluster, progress, intake = self._context.cluster, self._progress, self._intake
         await intake.interruptibly(output.probe())
-        progress["in_doubt"] = True
         try:
-            await self._lease.save()
             # Indexes may be added or removed during the job, so their keys are left for PutItem to validate.
             rules = ItemRules(target_table(self._context, self._lease.job.spec).key_schema, (), CONDITION_MEMBERS)
             reader = FileReader(self._description["InputS3Configuration"]["InputFormat"], rules)
@@ -99,16 +97,17 @@ class _BulkPut:
                 await self._write(batch, output)
         except ImportFailed as error:
             return "FAILED", error.code, str(error)
-        finally:
-            progress["in_doubt"] = self._in_doubt
         if "unread" in progress:
             return "FAILED", "ValidationException", f"An object could not be read completely: {progress['unread']}"
         return "COMPLETED_WITH_ERRORS" if progress.get("errors") else "COMPLETED", "", ""
 
     async def _write(self, batch: Batch, output: BulkOutput) -> None:
         now_s = self._context.clock.monotonic
-        writer = BatchWriter(self._context, self._lease, output, batch, is_retry=self._in_doubt)
-        began_s, self._in_doubt = now_s(), True
+        began_s, is_retry = now_s(), bool(self._progress.get("in_doubt"))
+        if not is_retry:
+            self._progress["in_doubt"] = max(1, self._context.cluster.hybrid_time())
+            await self._lease.save()
+        writer = BatchWriter(self._context, self._lease, output, batch, is_retry=is_retry)
         await writer.write()
         changes = await output.close_batch(batch)
         for _, fault in batch.faults:
@@ -117,7 +116,6 @@ class _BulkPut:
         units = writer.units + Counter(self._progress.get("units"))
         if writer.vector_bytes:
             changes["vector_bytes"] = dict(writer.vector_bytes + Counter(self._progress.get("vector_bytes")))
-        self._in_doubt = False
-        await self._intake.count(batch, writer.written, units=dict(units), **changes)
+        await self._intake.count(batch, writer.written, units=dict(units), in_doubt=0, **changes)
         if units_per_s := self._description.get("MaxWriteRequestUnits"):
             await wait_for_event(self._lease.stopping, began_s + writer.units.total() / units_per_s - now_s())

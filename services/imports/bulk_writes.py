@@ -1,12 +1,14 @@
 """Writes a batch of a bulk put with ordinary PutItem calls.
 
-Invariant: records with the same key are written in file order. Different keys are written concurrently.
+Invariants: records with the same key are written in file order. Different keys are written concurrently. A record's
+request id depends only on its place in the input, so it is applied at most once, whichever worker sends it.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections import Counter
+from hashlib import blake2b
 from typing import Final
 
 import orjson
@@ -14,6 +16,8 @@ import orjson
 from dynamo.capacity import write_units
 from dynamo.errors import DynamoError
 from dynamo.records import encode_record, record_json, record_size, same_item
+from router.operations.call import ClientWrite
+from router.operations.items import WRITE_TOO_OLD
 from router.operations.tables import key_error, split_table_name
 from runtime.json_type import Json
 from services.imports.batches import Batch, ImportFailed, Stopped
@@ -30,6 +34,10 @@ RETRY_S_MIN: Final = 0.05
 RETRY_S_MAX: Final = 2.0
 _INVALID: Final = ("ValidationException", "SerializationException")
 _FATAL: Final = ("ResourceNotFoundException", "ItemCollectionSizeLimitExceededException")
+_UNKNOWN: Final = (
+    "outcome unknown after a long interruption: this record was either never written, or the item has changed since. "
+    "It was not written again, because that could undo a newer write"
+)
 
 
 def target_table(context: Context, spec: Json) -> TableInfo:
@@ -77,10 +85,21 @@ class BatchWriter:
                 await self._write_one(number, put)
 
     async def _write_one(self, number: int, put: Put) -> None:
-        is_retry, pause_s = self._is_retry, RETRY_S_MIN
-        while (error := await self._try(put)) is not None:
+        job, start = self._lease.job, self._batch.start
+        request_id = blake2b(f"{job.id}/{start.objects}/{start.records + number}".encode(), digest_size=16).digest()
+        in_doubt, issued_at, pause_s = self._is_retry, int(job.progress["in_doubt"]), RETRY_S_MIN
+        while True:
+            if not in_doubt:
+                # No attempt has had an effect yet, so a write that is throttled for minutes need not become too old.
+                issued_at = max(issued_at, self._context.cluster.hybrid_time())
+            # Without `is_repeat`, the partition does not remember a rejection, such as throttling, under this id.
+            error = await self._try(put, ClientWrite(request_id, issued_at, is_repeat=False))
+            if error is not None and in_doubt and error.message == WRITE_TOO_OLD:
+                error = await self._verify(number, put)
+            if error is None:
+                return
             if error.code == "ConditionalCheckFailedException":
-                await self._handle_condition_failure(number, put, error, is_retry=is_retry)
+                await self._handle_condition_failure(number, put, error)
                 return
             if error.code in _INVALID:
                 self._batch.records[number] = InputFault(
@@ -93,15 +112,16 @@ class BatchWriter:
             if self._lease.stopping.is_set():
                 raise Stopped
             await asyncio.sleep(pause_s)
-            is_retry, pause_s = is_retry or error.code == "InternalServerError", min(2 * pause_s, RETRY_S_MAX)
+            in_doubt, pause_s = in_doubt or error.code == "InternalServerError", min(2 * pause_s, RETRY_S_MAX)
 
-    async def _try(self, put: Put) -> DynamoError | None:
+    async def _try(self, put: Put, write: ClientWrite) -> DynamoError | None:
         spec = self._lease.job.spec
         self._lease.check()
         target_table(self._context, spec)
         try:
             response = await self._context.client.call_now(
                 "PutItem",
+                write,
                 TableName=spec["table_arn"],
                 Item=orjson.Fragment(record_json(put.record)),
                 ReturnConsumedCapacity="INDEXES",
@@ -121,11 +141,24 @@ class BatchWriter:
             self.vector_bytes[name] += int(index["VectorWriteRequestBytes"])
         return None
 
-    async def _handle_condition_failure(self, number: int, put: Put, error: DynamoError, *, is_retry: bool) -> None:
+    async def _verify(self, number: int, put: Put) -> DynamoError | None:
+        """Settle a record that the partition may have applied and forgotten: count it if it is stored, or report it."""
+        spec, item = self._lease.job.spec, orjson.loads(record_json(put.record))
+        key = {name: item[name] for name in target_table(self._context, spec).key_schema.names}
+        try:
+            found = await self._context.client.call_now(
+                "GetItem", TableName=spec["table_arn"], Key=key, ConsistentRead=True
+            )
+        except DynamoError as error:
+            return error.with_traceback(None)
+        if same_item(encode_record(found.get("Item", {})), put.record):
+            self.written += 1
+        else:
+            self._batch.records[number] = InputFault(put.place, _UNKNOWN)
+        return None
+
+    async def _handle_condition_failure(self, number: int, put: Put, error: DynamoError) -> None:
         old_json = error.members.get("Item", b"")
         old = encode_record(orjson.loads(old_json or b"{}"))
         self.units["Table"] += int(write_units(record_size(old), 0))
-        if is_retry and same_item(old, put.record):
-            self.written += 1
-        else:
-            await self._output.add_condition_failure(self._batch, number, put, old_json)
+        await self._output.add_condition_failure(self._batch, number, put, old_json)

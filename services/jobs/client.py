@@ -63,13 +63,14 @@ class LocalClient:
         response: Json = orjson.loads(await call.response or b"{}")
         return response
 
-    async def call_now(self, operation: str, **request: Any) -> Json:
+    async def call_now(self, operation: str, write: ClientWrite | None = None, /, **request: Any) -> Json:
         """Like `call`, but bound to the table that the catalog copy has now.
 
         If that table is deleted and another is created with the same name, the request never reaches the new table.
         """
         call = AwaitedCall(target_of(operation), orjson.dumps(request), self._region)
         call.catalog_confirmed = True
+        call.client_write = write
         self._operations.run_native(operation, call, validator_for(operation).validate(orjson.loads(call.body)))
         response: Json = orjson.loads(await call.response)
         return response

@@ -19,6 +19,7 @@ from router.operations.registry import Operations, Reader
 from router.operations.tables import SYSTEM_REGION
 from router.regions.link import RegionCall as RegionCall
 from router.regions.link import Regions
+from router.routing.dispatcher import Dispatcher
 from router.routing.partition_map import PartitionMap
 from router.routing.pending import Failure, Pending
 from runtime.json_type import Json
@@ -80,7 +81,7 @@ class Cluster:
         authorizer: Authorizer,
         certificates: Certificates | None,
         meter: Meter,
-        reaches_majority: Callable[[], bool],
+        dispatcher: Dispatcher,
     ) -> None:
         self.settings = settings
         self.cluster_id = cluster_id
@@ -90,7 +91,9 @@ class Cluster:
         self.authorizer = authorizer
         self.certificates = certificates
         self.meter = meter
-        self.reaches_majority = reaches_majority
+        self.reaches_majority = lambda: dispatcher.reaches_majority
+        # The newest hybrid time that a node has reported to this process, or 0.
+        self.hybrid_time = lambda: dispatcher.cluster_time
         self.services = operations.services
         self.copy, self.clock = self.services.copy, self.services.clock
         self.client = LocalClient(operations)

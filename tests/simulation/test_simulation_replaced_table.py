@@ -122,7 +122,7 @@ class HeldLease:
 
 def test_bulk_put_does_not_write_to_a_table_recreated_under_the_same_name(replaced: Replaced) -> None:
     request = {"PerformanceTier": "STANDARD", "TableDetails": [{"TableId": replaced.old.uuid}]}
-    lease: Any = HeldLease(Job(BULK_PUT, "job", {"table_arn": ARN, "asked": request}))
+    lease: Any = HeldLease(Job(BULK_PUT, "job", {"table_arn": ARN, "asked": request}, progress={"in_doubt": 1}))
     place: Any = "line 1"
     batch = Batch("input", Position(), [Put(place, b"a", encode_record({"k": {"S": "a"}}), b"{}")])
     no_output: Any = None
