@@ -1,6 +1,6 @@
 """Formats backup problems for `trizone status` and `trizone backup list`. Pure.
 
-Invariant: a cluster without backups, recovery or schedules produces no lines.
+Invariant: a cluster without backups, recovery or schedules produces no lines, unless its time is ahead.
 """
 
 from __future__ import annotations

@@ -16,6 +16,7 @@ from runtime.json_type import Json
 from server.admin.loop_bridge import LoopBridge
 from server.admin.replies import Refusal
 from services.archive.stores import StoreUnavailable
+from services.backups.clock_lead import lead_ms
 from services.backups.schedule_api import change_schedule, schedule_rows
 from services.backups.status import overview
 from services.jobs.cluster import Cluster
@@ -25,11 +26,12 @@ from topology.base.job_kinds import UPKEEP
 
 async def backup_report(cluster: Cluster) -> Json:
     """Return the backups, recovery windows, jobs and schedules of all regions. Raises DynamoError."""
+    ahead = {"ahead_ms": lead_ms(cluster.hybrid_time() >> 16, cluster.clock.wall_ms())}
     if not work_indicators(cluster.copy):
-        return {"backups": [], "recoveries": [], "jobs": [], "schedules": [], "archive_problem": ""}
+        return {"backups": [], "recoveries": [], "jobs": [], "schedules": [], "archive_problem": ""} | ahead
     upkeep = await cluster.jobs.get(UPKEEP, UPKEEP)
     problem = upkeep.progress.get("problem", "") if upkeep else ""
-    return await overview(cluster) | {"schedules": await schedule_rows(cluster), "archive_problem": problem}
+    return await overview(cluster) | {"schedules": await schedule_rows(cluster), "archive_problem": problem} | ahead
 
 
 class BackupBridge(LoopBridge):

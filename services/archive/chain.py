@@ -50,11 +50,13 @@ class Chain:
     changes: list[Run] = field(default_factory=list)
     # Every change up to this time is stored in a run.
     closed_time: int = 0
+    # The first and last millisecond of each span in which hybrid time was ahead of the wall clock.
+    ahead: list[list[int]] = field(default_factory=list)
 
     @staticmethod
     def from_json(plain: dict[str, Any]) -> Chain:
         bases, changes = map(Base.from_json, plain["bases"]), [Run(**run) for run in plain["changes"]]
-        return Chain(plain["root"], list(bases), changes, plain["closed_time"])
+        return Chain(plain["root"], list(bases), changes, plain["closed_time"], plain.get("ahead", []))
 
     @property
     def runs(self) -> list[Run]:
@@ -63,6 +65,17 @@ class Chain:
     @property
     def stored_bytes(self) -> int:
         return sum(run.stored_bytes for run in self.runs)
+
+    @property
+    def closed_ms(self) -> int:
+        """The last millisecond whose changes are all stored."""
+        return max(0, ((self.closed_time + 1) >> 16) - 1)
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether a restore to `closed_ms` includes everything that is stored."""
+        times = [base.valid_time for base in self.bases] + [run.newest_time for run in self.changes]
+        return max(times, default=0) >> 16 <= self.closed_ms
 
     def _runs_after(self, base: Base) -> list[Run]:
         return [run for run in self.changes if run.newest_time > base.complete_time]

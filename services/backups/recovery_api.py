@@ -18,6 +18,8 @@ from router.operations.change_table import TableChange
 from router.operations.tables import find_any
 from runtime.json_type import Json
 from services.archive.chain import Chain, end_of_ms
+from services.archive.manifest import RECOVERY_PREFIX
+from services.backups.clock_lead import lead_ms, with_current_span
 from services.backups.start_recording import begin_recording, new_recording, recording_name, until_open
 from services.jobs.cluster import Cluster, Handler
 from services.jobs.table import Job
@@ -62,13 +64,26 @@ class RecoveryWindow:
 
     @property
     def missing(self) -> list[tuple[int, int]]:
-        """The first and last millisecond of each span in the window that is lost to damage."""
+        """The first and last millisecond of each span in the window that cannot be restored."""
         spans = [(first >> 16, ((last + 1) >> 16) - 1) for first, last in self.chain.missing()]
-        spans = [(max(first, self.earliest_ms), min(last, self.latest_ms)) for first, last in spans]
+        spans = [
+            (max(first, self.earliest_ms), min(last, self.latest_ms)) for first, last in [*spans, *self.chain.ahead]
+        ]
         return [(first, last) for first, last in spans if first <= last]
 
     def contains(self, time_ms: int) -> bool:
         return self.earliest_ms <= time_ms <= max(self.latest_ms, self.earliest_second_ms)
+
+    def clock_refusal(self, time_ms: int) -> str:
+        """Return why the table as of a time may lack writes that were acknowledged before it, or "" if it cannot."""
+        for first_ms, last_ms in self.chain.ahead:
+            if first_ms <= time_ms <= last_ms:
+                return (
+                    f"the cluster's time was ahead of the clock from {_format_time(first_ms)} to "
+                    f"{_format_time(last_ms)}, so writes in that period have later timestamps and would be missing. "
+                    "Use an earlier time, a later time or the latest restorable time"
+                )
+        return ""
 
     def outside_message(self, time_ms: int, table_name: str) -> str:
         """Return DynamoDB's message for a restore to a time that the window does not contain."""
@@ -92,7 +107,7 @@ class RecoveryWindow:
 
 
 def recovery_root(cluster: Cluster, job_id: str) -> str:
-    return f"recovery/{cluster.cluster_id}/{job_id}/"
+    return f"{RECOVERY_PREFIX}{cluster.cluster_id}/{job_id}/"
 
 
 def find_table(cluster: Cluster, call: Call, given: str) -> TableInfo:
@@ -116,14 +131,17 @@ async def window_of(cluster: Cluster, table: TableInfo) -> RecoveryWindow:
     if not all(state.opened_time for state in states):
         raise service_unavailable(f"Point in time recovery is being enabled for table '{table.name}'")
     job = await cluster.jobs.get(RECOVERY, setting["Id"])
-    chain = Chain.from_json(job.progress["chain"]) if job is not None and "chain" in job.progress else Chain("")
+    progress, wall_ms = job.progress if job is not None else {}, cluster.clock.wall_ms()
+    chain = Chain.from_json(progress["chain"]) if "chain" in progress else Chain("")
     first = chain.bases[0].valid_time if chain.bases else max(state.opened_time for state in states)
     # Consider the nodes' clocks too, so that the latest restorable time includes every acknowledged write.
-    now_ms = max(cluster.clock.wall_ms(), *(state.applied_time >> 16 for state in states))
+    now_ms = max(wall_ms, *(state.applied_time >> 16 for state in states))
     earliest_ms = max(first >> 16, kept_since_ms(setting, now_ms))
-    return RecoveryWindow(
-        setting["Id"], earliest_ms, max(earliest_ms, now_ms - cluster.settings.archive.latest_lag_ms), chain
-    )
+    latest_ms = now_ms - cluster.settings.archive.latest_lag_ms
+    if lead_ms(now_ms, wall_ms):
+        # Round up, because the time is refused if a client drops its fractional seconds.
+        chain.ahead, latest_ms = with_current_span(chain, progress, now_ms, wall_ms), now_ms + -now_ms % 1000
+    return RecoveryWindow(setting["Id"], earliest_ms, max(earliest_ms, latest_ms), chain)
 
 
 async def describe_continuous_backups(cluster: Cluster, call: Call, request: Json) -> Json:

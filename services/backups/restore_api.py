@@ -120,9 +120,10 @@ async def restore_to_point_in_time(cluster: Cluster, call: Call, request: Json) 
     check_key(table)
     window = await window_of(cluster, table)
     time_ms = to_ms(request["RestoreDateTime"]) if "RestoreDateTime" in request else window.latest_ms
-    if not window.contains(time_ms):
+    refusal = window.clock_refusal(time_ms)
+    if not refusal and not window.contains(time_ms):
         raise DynamoError("InvalidRestoreTimeException", window.outside_message(time_ms, table.name))
-    if refusal := window.refusal(time_ms):
+    if refusal := refusal or window.refusal(time_ms):
         raise DynamoError("InvalidRestoreTimeException", f"Invalid RestoreDateTime: {refusal}")
     described, is_encrypted = source_table(table, cluster.clock.wall_ms()), table.encryption != NOT_ENCRYPTED
     return await _restore(cluster, call, request, described, window.source(time_ms), is_encrypted)

@@ -11,8 +11,9 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from typing import Final
 
-from services.archive.chain import end_of_ms
+from services.archive.chain import FOREVER, end_of_ms
 from services.archive.runs import Run, Version, key_of, versions_in
+from services.backups.clock_lead import LeadWatch
 from services.backups.partitions import RETRY_S, States
 from services.backups.recording import Recording
 from services.backups.records import readers_among
@@ -73,7 +74,7 @@ class Shipper:
 
     async def _follow(self) -> None:
         recording = self._recording
-        holds_snapshots = True
+        holds_snapshots, lead = True, LeadWatch(recording.cluster, recording.chain, recording.progress)
         while True:
             if holds_snapshots and recording.chain.bases:
                 await recording.lease.save()
@@ -84,8 +85,11 @@ class Shipper:
             async with self._lock:
                 states = await self._partitions.states()
                 self._note_load(states)
+                lead.note([state.applied_time for state in states.values()])
                 if self._is_due(states):
-                    await self._ship(states)
+                    # Another cluster can restore only up to the closed time, which idle partitions would hold back.
+                    await self._ship(await self._advance(states, FOREVER) if self._is_eager else states)
+            await recording.update_manifest()
             await recording.job_list.next_poll()
 
     def _note_load(self, states: States) -> None:
@@ -99,7 +103,8 @@ class Shipper:
         if max(sizes) * len(sizes) * STREAM_SPACE_DIVISOR >= cluster.settings.streams.node_bytes_max:
             return True
         waited_ms = abs(cluster.clock.wall_ms() - self._recording.progress.get("shipped_ms", 0))
-        is_time = any(sizes) and waited_ms >= cluster.settings.archive.ship_interval_ms
+        has_work = any(sizes) or not self._recording.chain.is_closed
+        is_time = has_work and waited_ms >= cluster.settings.archive.ship_interval_ms
         return self._is_eager and (is_time or 2 * sum(sizes) >= RUN_BYTES)
 
     async def close_opening(self) -> None:
@@ -118,16 +123,19 @@ class Shipper:
         async with self._lock:
             if self._recording.chain.closed_time >= time:
                 return True
-            states = await self._partitions.states()
-            newest = max(state.applied_time for state in states.values())
-            later_than = min(time, reachable_time(newest, self._recording.cluster.clock.wall_ms()))
-            behind = [partition for partition, state in states.items() if state.applied_time < time]
-            await asyncio.gather(*[self._partitions.mark(one, data_pb2.RecordingMark(), later_than) for one in behind])
-            states = await self._partitions.states()
+            states = await self._advance(await self._partitions.states(), time)
             if any(state.closed_time < time for state in states.values()):
                 return False
             await self._ship(states)
             return True
+
+    async def _advance(self, states: States, time: int) -> States:
+        """Log an empty entry in each partition that has not reached `time`, and return the new states."""
+        newest = max(state.applied_time for state in states.values())
+        later_than = min(time, reachable_time(newest, self._recording.cluster.clock.wall_ms()))
+        behind = [partition for partition, state in states.items() if state.applied_time < time]
+        await asyncio.gather(*[self._partitions.mark(one, data_pb2.RecordingMark(), later_than) for one in behind])
+        return await self._partitions.states()
 
     async def _ship(self, states: States) -> None:
         """Ship all rows up to the positions in `states`, save the chain, and let the partitions trim those rows."""

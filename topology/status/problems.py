@@ -49,6 +49,9 @@ def table_of(row: Json) -> str:
 def backup_problems(report: Json, time_text: Callable[[int], str]) -> Iterator[Problem]:
     """Yield damaged backups, unrestorable time spans and blocked work from an /api/backups report."""
     backups, recoveries = report["backups"], report["recoveries"]
+    if ahead_ms := report.get("ahead_ms"):
+        detail = f"by {ahead_ms // 1000:,} s, because a clock is or was wrong; restores to recent times are refused"
+        yield Problem("time ahead", "the cluster's time is ahead of the router's clock", detail)
     for one in backups:
         if one["damage"]:
             yield Problem("damaged", f"backup {one['name']} of {table_of(one)} is damaged", one["damage"])

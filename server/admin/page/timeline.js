@@ -172,7 +172,7 @@ export class Timeline {
     if (latestMs < this.firstS * 1000) return "No restore point is available yet.";
     if (!(earliestMs <= atMs && atMs <= latestMs)) return "Select a time within the recovery window.";
     return missing.some(([fromMs, toMs]) => fromMs <= atMs && atMs <= toMs)
-      ? "The archive has no data for this time."
+      ? "This time cannot be restored: the archive is damaged, or a clock was ahead."
       : "";
   }
 

@@ -69,7 +69,7 @@ async function seeDamage() {
   await page.getByText("Damaged: <b>an object</b> is missing").waitFor();
   await page.getByLabel("Show").selectOption("1 day");
   await slider.press("PageDown");
-  await page.getByText("The archive has no data for this time.").waitFor();
+  await page.getByText("This time cannot be restored").waitFor();
   assert.ok(await restore.isDisabled());
   await slider.press("Shift+ArrowRight");
   assert.deepEqual([await value("now"), await restore.isDisabled()], [wantedS - 3540, false]);
