@@ -76,7 +76,8 @@ EXPOSE 8000
 HEALTHCHECK --interval=2s --timeout=5s --start-period=5m --retries=5 \
     CMD ["python3", "-I", "-S", "/opt/trizone/health.py"]
 ENTRYPOINT ["java"]
-CMD ["-jar", "DynamoDBLocal.jar"]
+# Without arguments, the cluster is temporary. -inMemory here would conflict with a -dbPath in TRIZONE_OPTIONS.
+CMD []
 
 # The default target.
 FROM ${BASE}
@@ -87,12 +88,13 @@ RUN groupadd --gid 10001 trizone \
     && mkdir -p /var/lib/trizone-security/access \
     && for role in node router operator monitor; do mkdir -p /var/lib/trizone-security/certificates/$role; done \
     && chown -R trizone:trizone /var/lib/trizone /var/lib/trizone-security \
-    && install --directory --owner trizone --group trizone --mode 700 /var/lib/trizone-keys
+    && install --directory --owner trizone --group trizone --mode 700 /var/lib/trizone-keys /var/lib/trizone-keys-copy
 COPY --from=build /opt/trizone /opt/trizone
 # The root file system is read-only at run time, so Python must not write bytecode caches.
 ENV PATH=/opt/trizone/bin:/usr/local/bin:/usr/bin:/bin PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
-# All containers of a cluster share the root key. It is only created if a volume is mounted at its directory.
-ENV TRIZONE_ROOT_KEY_FILE=/var/lib/trizone-keys/root.key TRIZONE_ROOT_KEY_NEEDS_VOLUME=1
+# All containers of a cluster share the root key and its second copy. Each is only written to a volume.
+ENV TRIZONE_ROOT_KEY_FILE=/var/lib/trizone-keys/root.key TRIZONE_ROOT_KEY_NEEDS_VOLUME=1 \
+    TRIZONE_ROOT_KEY_COPY=/var/lib/trizone-keys-copy/root.key
 # Without --data, `trizone status` finds the cluster's data directory here.
 WORKDIR /var/lib/trizone
 USER 10001:10001

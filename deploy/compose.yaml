@@ -77,6 +77,8 @@ x-dax-environment: &dax-environment
 
 # The root key, without which encrypted tables and their backups cannot be read. A router creates it on first use.
 x-keys: &keys ${TRIZONE_KEYS:-keys}:/var/lib/trizone-keys:ro
+# Its second copy. Either one is enough, and a router restores the other when it starts.
+x-keys-copy: &keys-copy keys-copy:/var/lib/trizone-keys-copy:ro
 
 x-node: &node
   <<: *process
@@ -127,6 +129,7 @@ x-router: &router
     - &archive ${TRIZONE_ARCHIVE:-archive}:/var/lib/trizone/data/archive
     - &buckets ${TRIZONE_BUCKETS:-buckets}:/var/lib/trizone/data/buckets
     - ${TRIZONE_KEYS:-keys}:/var/lib/trizone-keys
+    - keys-copy:/var/lib/trizone-keys-copy
 
 # A cache node. Compose does not tell `init` about --profile, so the profile must be enabled with COMPOSE_PROFILES.
 x-dax: &dax
@@ -156,6 +159,7 @@ x-dax: &dax
     - routers:/var/lib/trizone/nodes
     # A cache node contains a router, and may be the first process that needs the root key.
     - ${TRIZONE_KEYS:-keys}:/var/lib/trizone-keys
+    - keys-copy:/var/lib/trizone-keys-copy
 
 # Supporting services. They stay connected when an AZ is isolated, and the cluster works without them.
 x-beside: &beside
@@ -208,7 +212,7 @@ services:
       into-a: {aliases: [n1.az-a]}
       into-b: {}
       into-c: {}
-    volumes: ["cluster:/var/lib/trizone/data:ro", "n1:/var/lib/trizone/nodes", *keys]
+    volumes: ["cluster:/var/lib/trizone/data:ro", "n1:/var/lib/trizone/nodes", *keys, *keys-copy]
 
   n2:
     <<: *node
@@ -220,7 +224,7 @@ services:
       into-b: {aliases: [n2.az-b]}
       into-a: {}
       into-c: {}
-    volumes: ["cluster:/var/lib/trizone/data:ro", "n2:/var/lib/trizone/nodes", *keys]
+    volumes: ["cluster:/var/lib/trizone/data:ro", "n2:/var/lib/trizone/nodes", *keys, *keys-copy]
 
   n3:
     <<: *node
@@ -232,28 +236,28 @@ services:
       into-c: {aliases: [n3.az-c]}
       into-a: {}
       into-b: {}
-    volumes: ["cluster:/var/lib/trizone/data:ro", "n3:/var/lib/trizone/nodes", *keys]
+    volumes: ["cluster:/var/lib/trizone/data:ro", "n3:/var/lib/trizone/nodes", *keys, *keys-copy]
 
   extra-a:
     <<: *extra
     scale: ${TRIZONE_EXTRA_A:-0}
     environment: {<<: *environment, AZ: az-a}
     networks: {az-a: {}, into-b: {}, into-c: {}}
-    volumes: ["cluster:/var/lib/trizone/data:ro", "extra-a:/var/lib/trizone/nodes", *keys]
+    volumes: ["cluster:/var/lib/trizone/data:ro", "extra-a:/var/lib/trizone/nodes", *keys, *keys-copy]
 
   extra-b:
     <<: *extra
     scale: ${TRIZONE_EXTRA_B:-0}
     environment: {<<: *environment, AZ: az-b}
     networks: {az-b: {}, into-a: {}, into-c: {}}
-    volumes: ["cluster:/var/lib/trizone/data:ro", "extra-b:/var/lib/trizone/nodes", *keys]
+    volumes: ["cluster:/var/lib/trizone/data:ro", "extra-b:/var/lib/trizone/nodes", *keys, *keys-copy]
 
   extra-c:
     <<: *extra
     scale: ${TRIZONE_EXTRA_C:-0}
     environment: {<<: *environment, AZ: az-c}
     networks: {az-c: {}, into-a: {}, into-b: {}}
-    volumes: ["cluster:/var/lib/trizone/data:ro", "extra-c:/var/lib/trizone/nodes", *keys]
+    volumes: ["cluster:/var/lib/trizone/data:ro", "extra-c:/var/lib/trizone/nodes", *keys, *keys-copy]
 
   r1:
     <<: *router
@@ -401,6 +405,7 @@ volumes:
   archive: {}
   buckets: {}
   keys: {}
+  keys-copy: {}
   n1: {}
   n2: {}
   n3: {}

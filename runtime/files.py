@@ -60,6 +60,11 @@ def is_empty(directory: Path) -> bool:
         return isinstance(error, FileNotFoundError)
 
 
+def is_mounted_read_only(folder: Path) -> bool:
+    # A link is not followed, because it may lead to a network disk that hangs.
+    return not os.path.islink(folder) and os.path.isdir(folder) and bool(os.statvfs(folder).f_flag & os.ST_RDONLY)
+
+
 def total_bytes(folder: Path) -> int:
     """Return the size of the file system that holds `folder`, or UNLIMITED_BYTES if it is unknown."""
     try:

@@ -7,16 +7,24 @@ is never changed or removed, and the file is only created on request, so a missi
 from __future__ import annotations
 
 import base64
+import errno
 import os
+from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from runtime import ciphers, volumes
+from runtime.logs import get_logger
 from runtime.secret_files import DiskSecretFile, SecretFile
 
 VARIABLE: Final = "TRIZONE_ROOT_KEY_FILE"
+# The path of the second copy. The supervisor and the container images set it.
+COPY_VARIABLE: Final = "TRIZONE_ROOT_KEY_COPY"
 _ID_BYTES: Final = 8
 _HEADER: Final = "# Trizone root key. Encrypted tables and backups cannot be read without it. Keep every line.\n"
+
+log = get_logger()
 
 
 class RootKeyUnavailable(Exception):
@@ -31,9 +39,89 @@ def root_key_path(configured: str = "") -> Path:
 
 
 def open_root_key(configured: str = "") -> RootKey:
-    """Return this machine's root key. The file is not read until the key is used."""
+    """Return this process's root key. A key at a `configured` path has no second copy."""
     kind = volumes.VolumeSecretFile if os.environ.get(volumes.VARIABLE) else DiskSecretFile
-    return RootKey(kind(root_key_path(configured)))
+    file, copy = kind(root_key_path(configured)), os.environ.get(COPY_VARIABLE)
+    if configured or not copy:
+        return RootKey(file)
+    root_key = RootKey(TwoCopies(file, kind(Path(copy)), repairs=True))
+    if kind is volumes.VolumeSecretFile:
+        # In containers, only routers can repair the copies, and they may not need the key for a long time.
+        with suppress(RootKeyUnavailable):
+            root_key.versions()
+    return root_key
+
+
+def is_generated(text: str) -> bool:
+    """Whether Trizone created this root key file, and not the user."""
+    return _HEADER.strip() in text
+
+
+def _decode(line: str) -> bytes | None:
+    with suppress(ValueError):
+        if len(key := base64.b64decode(line, validate=True)) == ciphers.KEY_BYTES:
+            return key
+    return None
+
+
+def merged(text: str | None, other: str | None) -> str:
+    """Add the versions that only `other` has to `text`, and turn damaged lines into comments."""
+    lines = [line.strip() for line in (text or "").splitlines()]
+    own, others = _key_lines(text), _key_lines(other)
+    added = [line for line in others if line not in own]
+    kept = [line if _decode(line) or line[0] == "#" else f"# damaged: {line}" for line in lines if line]
+    # The last version is the one that new clusters use, so it changes only if `other` was rotated beyond it.
+    ordered = (*kept, *added) if own and own[-1] in others[:-1] else (*added, *kept)
+    return _HEADER + "".join(f"{line}\n" for line in ordered if line != _HEADER.strip())
+
+
+def _key_lines(text: str | None) -> list[str]:
+    return [line for line in map(str.strip, (text or "").splitlines()) if _decode(line)]
+
+
+class TwoCopies:
+    """A root key file with a second copy. Reading returns the versions of both, and `repairs` writes them to both.
+
+    A file that the user supplied is neither copied nor repaired.
+    """
+
+    def __init__(self, first: DiskSecretFile, second: DiskSecretFile, *, repairs: bool) -> None:
+        self.name = first.name
+        self._first = first
+        self._second = second
+        self._repairs = repairs
+        self._has_warned = False
+
+    def read(self) -> str | None:
+        first = second = None
+        with suppress(OSError):
+            second = self._second.read()
+        try:
+            first = self._first.read()
+        except OSError:
+            if not _key_lines(second):
+                raise
+        if self._repairs and (is_generated(first or "") if _key_lines(first) else _key_lines(second)):
+            self._repair(self._second, second, first)
+            self._repair(self._first, first, second)
+        return merged(first, second) if _key_lines(second) else first
+
+    def _repair(self, file: DiskSecretFile, text: str | None, other: str | None) -> None:
+        if not _key_lines(other) or merged(text, other) == text:
+            return
+        try:
+            if file is self._second:
+                type(file)(file.path.with_name(".gitignore")).update(lambda rules: rules or "*\n")
+            file.update(lambda current: merged(current, other))
+        except OSError as error:
+            # A node's volumes are read-only, and Kubernetes has no volume for the copy.
+            if error.errno != errno.EROFS and not self._has_warned:
+                self._has_warned = True
+                log.warning("root_key_not_copied", path=file.name, reason=error.strerror)
+
+    def update(self, change: Callable[[str | None], str]) -> None:
+        """Change the first file. RootKey reads afterwards, which copies a new version before it is used."""
+        self._first.update(change)
 
 
 def version_of(wrapped: bytes) -> str:
@@ -66,11 +154,7 @@ class RootKey:
         for number, line in enumerate(map(str.strip, text.splitlines()), start=1):
             if not line or line.startswith("#"):
                 continue
-            try:
-                key = base64.b64decode(line, validate=True)
-            except ValueError:
-                key = b""
-            if len(key) != ciphers.KEY_BYTES:
+            if (key := _decode(line)) is None:
                 raise RootKeyUnavailable(
                     f"line {number} of the root key {self.file.name} is not {ciphers.KEY_BYTES} bytes in base64"
                 )

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from cli.inspection.findings import DoctorFinding, good, problem, warning
+from cli.inspection.findings import DoctorFinding, Level, good, problem, warning
 from cli.inspection.security import is_open_to_others
 from cli.inspection.stores import ignore_damage, is_set_aside, newest_catalog, node_folders, open_node_store
 from local.base.errors import CommandError
@@ -20,10 +20,18 @@ from local.clients.console_api import NoResponse
 from local.clients.status_probe import query_cluster
 from local.data_dir.folder import ClusterFolder
 from local.data_dir.member_record import local_nodes
-from local.security.root_key import CannotDecrypt, encrypted_stores, key_path, require_matching, require_outside
+from local.security.root_key import (
+    CannotDecrypt,
+    copy_path,
+    encrypted_stores,
+    key_path,
+    require_matching,
+    require_outside,
+)
 from local.status.encryption import EncryptionStatus, encryption_status, may_encrypt, query_encryption, table_lines
 from node.storage.sync_mark import kept_logs
-from runtime.root_key import RootKeyUnavailable, open_root_key
+from runtime.files import is_mounted_read_only
+from runtime.root_key import RootKeyUnavailable, is_generated, open_root_key
 from runtime.texts import printable
 from topology.catalog.tables import tables_of
 from topology.settings.cluster import ClusterSettings
@@ -32,6 +40,7 @@ from topology.status.table_status import encryption_report
 _KEY = "root key"
 _TABLES = "encryption"
 _SAME_FILE = "give every node and router the same root key file, with all of its lines"
+_RESTORE = "make its directory writable and restart the cluster, which restores it from the other copy"
 # Advice for each kind of problem. Any other kind concerns a router's root key.
 _ADVICE = {
     "inaccessible": "enable the table's KMS key again, before the table is archived",
@@ -53,7 +62,7 @@ def check_encryption(folder: ClusterFolder, settings: ClusterSettings) -> Iterat
     if is_in_use:
         try:
             require_matching(folder, settings, settings.zones)
-            yield key_finding(path, status.root_key_id if status else "")
+            yield from _key_findings(folder, settings, status.root_key_id if status else "")
             yield from _store_findings(folder, settings)
         except CommandError as error:
             yield problem(_KEY, str(error), error.hint)
@@ -92,6 +101,22 @@ def _store_findings(folder: ClusterFolder, settings: ClusterSettings) -> Iterato
             yield problem(_TABLES, str(error), error.hint)
         except CommandError:
             continue  # the node is running, or the check of the data directory has reported the error
+
+
+def _key_findings(folder: ClusterFolder, settings: ClusterSettings, version: str) -> Iterator[DoctorFinding]:
+    """Check both copies of the root key. Either one is enough, so the loss of the other is only a warning."""
+    path, copy = key_path(folder, settings), copy_path(folder, settings)
+    first = key_finding(path, version)
+    # Kubernetes keeps the copy in a Secret that no pod mounts.
+    if copy and is_mounted_read_only(copy.parent) and not os.path.exists(copy):
+        copy = None
+    if copy is None or (first.level is Level.OK and not is_generated(path.read_text(errors="replace"))):
+        yield first
+        return
+    second = key_finding(copy, version)
+    for one, other in ((first, second), (second, first)):
+        is_restorable = one.advice == _SAME_FILE and other.level is Level.OK
+        yield warning(_KEY, one.text, _RESTORE) if is_restorable else one
 
 
 def key_finding(path: Path, version: str) -> DoctorFinding:

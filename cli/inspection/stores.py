@@ -18,7 +18,7 @@ from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE
 from local.data_dir.folder import ClusterFolder
 from local.data_dir.relocation import with_own_nodes
-from local.security.root_key import CannotDecrypt, cannot_decrypt, is_encrypted, key_path
+from local.security.root_key import CannotDecrypt, cannot_decrypt, is_encrypted, root_key_of
 from node.encryption.store import open_reader
 from node.membership.home import STORE
 from node.storage.errors import StoreError
@@ -26,7 +26,7 @@ from node.storage.linked_folder import lock_holder
 from node.storage.rocks import RocksView
 from replication.ports import StoreReader
 from runtime.files import read_limited
-from runtime.root_key import RootKeyUnavailable, open_root_key
+from runtime.root_key import RootKeyUnavailable
 from topology.settings.cluster import ClusterSettings, SettingsError, load_settings
 from wire import catalog_pb2
 
@@ -94,9 +94,8 @@ def open_node_store(data: Path, name: str, on_damage: Callable[[str], None] = no
 
 def _decrypted(view: RocksView, data: Path, name: str, folder: Path) -> StoreReader:
     """Return a reader that decrypts the store if needed. Raises CannotDecrypt if its keys are unavailable."""
-    path = key_path(ClusterFolder(data), _configured(data))
     try:
-        return open_reader(view, folder, open_root_key(str(path)))
+        return open_reader(view, folder, root_key_of(ClusterFolder(data), _configured(data)))
     except RootKeyUnavailable as error:
         raise cannot_decrypt([name], error) from error
     except StoreError as error:

@@ -34,6 +34,8 @@ x-health: &health {interval: 10s, timeout: 15s, retries: 3, start_period: 30s}
 
 # Both regions use the same root key. A router creates it on first use.
 x-keys: &keys keys:/var/lib/trizone-keys:ro
+# Its second copy. Either one is enough, and a router restores the other when it starts.
+x-keys-copy: &keys-copy keys-copy:/var/lib/trizone-keys-copy:ro
 
 x-node: &node
   <<: *process
@@ -101,34 +103,34 @@ services:
     <<: *node
     command: [python, -m, node, --config, data/cluster.yaml, --id, n1]
     networks: [east]
-    volumes: ["east:/var/lib/trizone/data:ro", "east-n1:/var/lib/trizone/nodes", *keys]
+    volumes: ["east:/var/lib/trizone/data:ro", "east-n1:/var/lib/trizone/nodes", *keys, *keys-copy]
 
   east-n2:
     <<: *node
     command: [python, -m, node, --config, data/cluster.yaml, --id, n2]
     networks: [east]
-    volumes: ["east:/var/lib/trizone/data:ro", "east-n2:/var/lib/trizone/nodes", *keys]
+    volumes: ["east:/var/lib/trizone/data:ro", "east-n2:/var/lib/trizone/nodes", *keys, *keys-copy]
 
   east-n3:
     <<: *node
     command: [python, -m, node, --config, data/cluster.yaml, --id, n3]
     networks: [east]
-    volumes: ["east:/var/lib/trizone/data:ro", "east-n3:/var/lib/trizone/nodes", *keys]
+    volumes: ["east:/var/lib/trizone/data:ro", "east-n3:/var/lib/trizone/nodes", *keys, *keys-copy]
 
   east-extra-a:
     <<: *east-extra
     environment: {SIDE: east, AZ: az-a}
-    volumes: ["east:/var/lib/trizone/data:ro", "east-extra-a:/var/lib/trizone/nodes", *keys]
+    volumes: ["east:/var/lib/trizone/data:ro", "east-extra-a:/var/lib/trizone/nodes", *keys, *keys-copy]
 
   east-extra-b:
     <<: *east-extra
     environment: {SIDE: east, AZ: az-b}
-    volumes: ["east:/var/lib/trizone/data:ro", "east-extra-b:/var/lib/trizone/nodes", *keys]
+    volumes: ["east:/var/lib/trizone/data:ro", "east-extra-b:/var/lib/trizone/nodes", *keys, *keys-copy]
 
   east-extra-c:
     <<: *east-extra
     environment: {SIDE: east, AZ: az-c}
-    volumes: ["east:/var/lib/trizone/data:ro", "east-extra-c:/var/lib/trizone/nodes", *keys]
+    volumes: ["east:/var/lib/trizone/data:ro", "east-extra-c:/var/lib/trizone/nodes", *keys, *keys-copy]
 
   east-r1:
     <<: *router
@@ -141,6 +143,7 @@ services:
       - *east-archive
       - *buckets
       - keys:/var/lib/trizone-keys
+      - keys-copy:/var/lib/trizone-keys-copy
 
   west-init:
     <<: *init
@@ -154,34 +157,34 @@ services:
     <<: *node
     command: [python, -m, node, --config, data/cluster.yaml, --id, n1]
     networks: [west]
-    volumes: ["west:/var/lib/trizone/data:ro", "west-n1:/var/lib/trizone/nodes", *keys]
+    volumes: ["west:/var/lib/trizone/data:ro", "west-n1:/var/lib/trizone/nodes", *keys, *keys-copy]
 
   west-n2:
     <<: *node
     command: [python, -m, node, --config, data/cluster.yaml, --id, n2]
     networks: [west]
-    volumes: ["west:/var/lib/trizone/data:ro", "west-n2:/var/lib/trizone/nodes", *keys]
+    volumes: ["west:/var/lib/trizone/data:ro", "west-n2:/var/lib/trizone/nodes", *keys, *keys-copy]
 
   west-n3:
     <<: *node
     command: [python, -m, node, --config, data/cluster.yaml, --id, n3]
     networks: [west]
-    volumes: ["west:/var/lib/trizone/data:ro", "west-n3:/var/lib/trizone/nodes", *keys]
+    volumes: ["west:/var/lib/trizone/data:ro", "west-n3:/var/lib/trizone/nodes", *keys, *keys-copy]
 
   west-extra-a:
     <<: *west-extra
     environment: {SIDE: west, AZ: az-a}
-    volumes: ["west:/var/lib/trizone/data:ro", "west-extra-a:/var/lib/trizone/nodes", *keys]
+    volumes: ["west:/var/lib/trizone/data:ro", "west-extra-a:/var/lib/trizone/nodes", *keys, *keys-copy]
 
   west-extra-b:
     <<: *west-extra
     environment: {SIDE: west, AZ: az-b}
-    volumes: ["west:/var/lib/trizone/data:ro", "west-extra-b:/var/lib/trizone/nodes", *keys]
+    volumes: ["west:/var/lib/trizone/data:ro", "west-extra-b:/var/lib/trizone/nodes", *keys, *keys-copy]
 
   west-extra-c:
     <<: *west-extra
     environment: {SIDE: west, AZ: az-c}
-    volumes: ["west:/var/lib/trizone/data:ro", "west-extra-c:/var/lib/trizone/nodes", *keys]
+    volumes: ["west:/var/lib/trizone/data:ro", "west-extra-c:/var/lib/trizone/nodes", *keys, *keys-copy]
 
   west-r1:
     <<: *router
@@ -194,6 +197,7 @@ services:
       - *west-archive
       - *buckets
       - keys:/var/lib/trizone-keys
+      - keys-copy:/var/lib/trizone-keys-copy
 
 # Only the routers are on the network `between`. If you disconnect one, both regions continue independently.
 networks:
@@ -204,6 +208,7 @@ networks:
 volumes:
   buckets: {}
   keys: {}
+  keys-copy: {}
   east: {}
   east-archive: {}
   east-n1: {}

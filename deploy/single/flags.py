@@ -36,15 +36,15 @@ class _Flag:
 
 
 _EFFECTIVE: Final = (
-    _Flag("-inMemory", "", "Delete all data when the container stops (default)."),
-    _Flag("-dbPath", "DIR", "Keep the data in DIR/trizone, and sync every write to disk."),
+    _Flag("-inMemory", "", "Delete all data when the container stops (default without -jar)."),
+    _Flag("-dbPath", "DIR", "Keep the data in DIR/trizone, and sync every write to disk (default with -jar: .)."),
     _Flag("-sharedDb", "", "Let all regions see the same tables."),
     _Flag("-port", "PORT", "Serve clients on this port (default: 8000)."),
     _Flag("-cors", "A,B", "Let web pages from these origins send requests, besides local ones. * allows all."),
     _Flag(
         "--control-port",
         "PORT",
-        f"Serve the control API on this port, unless -dbPath is given (default: {CONTROL_PORT}).",
+        f"Serve the control API on this port, unless the data is kept (default: {CONTROL_PORT}).",
     ),
     _Flag("--seed", "PATH", "Create tables and items from this file or directory. Can be repeated."),
     _Flag("--seed-parameter", "NAME=VALUE", "Set a parameter or variable of the seed's files. Can be repeated."),
@@ -103,6 +103,11 @@ def parse(arguments: Sequence[str], variable: str = "") -> Launch:
     pairs = [*sources[0], *sources[1]]
     regions = [[value for name, value in source if name == "--regions"] for source in sources]
     given = dict(pairs)
+    # DynamoDB Local keeps its data in the working directory by default.
+    if given.pop("-jar", None) and not given.keys() & {"-inMemory", "-dbPath"}:
+        if "--control-port" in given:
+            raise _refusal(f"--control-port needs -inMemory, because {JAR} keeps its data otherwise")
+        given["-dbPath"] = "."
     for first, second in (("-inMemory", "-dbPath"), ("-sharedDb", "--regions"), ("--control-port", "-dbPath")):
         if first in given and second in given:
             raise _refusal(f"{first} cannot be combined with {second}")
@@ -142,7 +147,9 @@ def _pairs(arguments: Sequence[str]) -> Iterator[tuple[str, str]]:
             yield argument, ""
         elif argument.startswith("-") and argument != "-jar":
             yield _pair(argument, rest)
-        elif argument != "-jar" and PurePath(argument).name != JAR:
+        elif PurePath(argument).name == JAR:
+            yield "-jar", argument
+        elif argument != "-jar":
             hint = "to run another program in this image, name it as the entry point"
             raise CommandError(f"unexpected argument {argument!r}", hint=hint, exit_code=EXIT_USAGE)
 

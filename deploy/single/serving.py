@@ -24,7 +24,6 @@ from deploy.single.settings import (
     opened,
     with_file_values,
     with_origins,
-    with_root_key,
 )
 from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import DATA_VARIABLE, TRIZONE
@@ -32,6 +31,7 @@ from local.base.processes import ProcessTable, send, wait_for_all
 from local.control.access import control_address
 from local.control.listening import control_process, listen, watch
 from local.data_dir.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
+from local.security.root_key import copy_beside
 from local.settings.ports import PortClaims, free_ports, is_free
 from local.settings.region_layout import REGIONS_MAX, ports_of
 from local.settings.resolve import Resolved, with_ports
@@ -43,6 +43,7 @@ from local.supervision.supervisor import Echo, Supervisor
 from local.temporary.cluster import temporary_cluster
 from runtime.files import write_atomically
 from runtime.listening import has_ipv6
+from runtime.root_key import COPY_VARIABLE
 from runtime.root_key import VARIABLE as ROOT_KEY_VARIABLE
 from topology.settings.cluster import ClusterSettings, RouterSettings
 
@@ -105,21 +106,19 @@ def _start(launch: Launch, settings: ClusterSettings, config: Path, say: Echo) -
         with PortClaims() as claims:
             port = free_ports(config, router.bind_host, router_count, ports_of([settings]), claims.claim)
         settings, options = with_ports(settings, {f"{router.id}.http_port": port}), replace(options, http_port=port)
+    write_atomically(config, yaml.safe_dump(settings.model_dump(mode="json"), sort_keys=False), mode=0o600)
     if launch.db_path is None:
-        _write(config, settings)
         options = replace(options, partitions=options.partitions or 1, durability=options.durability or "os")
         return temporary_cluster(options, say)
     home = _home_in(launch.db_path, say)
-    _write(config, with_root_key(settings, Path(os.environ.get(ROOT_KEY_VARIABLE) or home / "root.key")))
     root = ClusterFolder(home / "data")
+    if not os.environ.get(ROOT_KEY_VARIABLE):
+        # The user's home directory is lost with the container.
+        os.environ.update({ROOT_KEY_VARIABLE: str(home / "root.key"), COPY_VARIABLE: str(copy_beside(root))})
     existing = root.first_cluster()
     count = existing.founding_settings().partitions.count if existing.exists else 1
     options = replace(options, partitions=options.partitions or count)
     return running(root, plan_for(root, options), options, say)
-
-
-def _write(path: Path, settings: ClusterSettings) -> None:
-    write_atomically(path, yaml.safe_dump(settings.model_dump(mode="json"), sort_keys=False), mode=0o600)
 
 
 def _home_in(db_path: Path, say: Echo) -> Path:
@@ -132,8 +131,8 @@ def _home_in(db_path: Path, say: Echo) -> Path:
     used = home if home.exists() else db_path
     if not os.access(used, os.W_OK | os.X_OK):
         raise CommandError(
-            f"-dbPath: user {os.geteuid()} cannot write to {used}",
-            hint="mount it writable and make that user its owner, or run the container with `user: root`",
+            f"cannot keep the data in {used}: user {os.geteuid()} cannot write to it",
+            hint="make it writable for that user, choose another directory with -dbPath, or use -inMemory",
         )
     if files := sorted(path.name for path in db_path.glob("*.db")):
         say(f"DynamoDB Local's files in {db_path} are not read or changed: {', '.join(files)}")

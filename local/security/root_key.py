@@ -14,7 +14,9 @@ from local.data_dir.folder import ClusterFolder
 from local.data_dir.member_record import local_nodes
 from node.encryption.keys import FILE_NAME, check_store_keys
 from runtime.files import write_atomically
-from runtime.root_key import VARIABLE, RootKeyUnavailable, open_root_key, root_key_path
+from runtime.root_key import COPY_VARIABLE, VARIABLE, RootKey, RootKeyUnavailable, TwoCopies, root_key_path
+from runtime.secret_files import DiskSecretFile
+from runtime.secrets_record import read_record
 from topology.settings.cluster import ClusterSettings
 
 # The file in the data directory that stores the root key path from the environment of `trizone up`.
@@ -38,6 +40,35 @@ def _chosen(folder: ClusterFolder, settings: ClusterSettings | None) -> str:
 def key_path(folder: ClusterFolder, settings: ClusterSettings | None) -> Path:
     """The root key file of this cluster. `settings` is None if they cannot be read."""
     return root_key_path(_chosen(folder, settings))
+
+
+def copy_beside(root: ClusterFolder) -> Path:
+    return root.path.parent / f"{root.path.name}.secrets" / "root.key"
+
+
+def copy_path(folder: ClusterFolder, settings: ClusterSettings | None) -> Path | None:
+    """The second copy of the root key, or None if it has none, as when the user chose where to keep the key."""
+    if _chosen(folder, settings):
+        given = os.environ.get(COPY_VARIABLE)
+        return Path(given) if given and not (settings and settings.security.root_key_file) else None
+    path = copy_beside(root := folder.regions_root or folder)
+    if os.path.exists(path.parent):
+        # In a shared directory such as /tmp, another user could plant a key.
+        if (owner := path.parent.lstat().st_uid) != os.geteuid() and not (
+            root.path.exists() and owner == root.path.stat().st_uid
+        ):
+            return None
+    elif (record := read_record(root.path)) and Path(record.data) != root.path:
+        # The data directory was renamed. `up` moves its secrets here, unless the name is taken.
+        return None
+    stores = (settings.archive.url, settings.s3.buckets_folder) if settings else ()
+    return None if any(store and path.is_relative_to(os.path.realpath(store)) for store in stores) else path
+
+
+def root_key_of(folder: ClusterFolder, settings: ClusterSettings | None) -> RootKey:
+    """The cluster's root key, for reading. Only the cluster's processes repair its copies."""
+    file, copy = DiskSecretFile(key_path(folder, settings)), copy_path(folder, settings)
+    return RootKey(TwoCopies(file, DiskSecretFile(copy), repairs=False) if copy else file)
 
 
 def remember_key_path(folder: ClusterFolder) -> None:
@@ -92,7 +123,7 @@ def require_matching(folder: ClusterFolder, settings: ClusterSettings, names: Co
     Routers and new nodes have no store to test the key on. So if the cluster has any encrypted stores, the key must
     also open at least one of them.
     """
-    root_key, stores = open_root_key(str(key_path(folder, settings))), encrypted_stores(folder, settings)
+    root_key, stores = root_key_of(folder, settings), encrypted_stores(folder, settings)
     failures: dict[str, RootKeyUnavailable] = {}
     for name, store in stores.items():
         try:

@@ -63,17 +63,21 @@ def test_vector_search_works_with_the_numpy_in_the_image(containers: ComposeTarg
     assert scores == pytest.approx({"Choose a strong password": 0.67, "Ask for a refund": 0.82}, abs=0.01)
 
 
-def test_an_encrypted_table_needs_no_setup_and_survives_a_restart(containers: ComposeTarget) -> None:
+def test_an_encrypted_table_needs_no_setup_and_survives_the_loss_of_a_key_file(containers: ComposeTarget) -> None:
     first, second = router_client(containers, "r1"), router_client(containers, "r2")
     create_table(first, "encrypted", SSESpecification={"Enabled": True})
     first.put_item(TableName="encrypted", Item={"pk": {"S": "a"}})
-    containers.kill(["n1"])
-    containers.start_process("n1")
-    containers.wait_healthy(HEALTHY_TIMEOUT_S)
+    key, copy = "/var/lib/trizone-keys/root.key", "/var/lib/trizone-keys-copy/root.key"
+    docker("exec", containers.container("r1"), "rm", key)
+    # The node starts with the second copy, and the router then restores the first.
+    for name in ("n1", "r1"):
+        containers.kill([name])
+        containers.start_process(name)
+        containers.wait_healthy(HEALTHY_TIMEOUT_S)
     assert second.describe_table(TableName="encrypted")["Table"]["SSEDescription"]["Status"] == "ENABLED"
     assert second.scan(TableName="encrypted", ConsistentRead=True)["Items"] == [{"pk": {"S": "a"}}]
-    mode = docker("exec", containers.container("n1"), "stat", "--format=%a %u", "/var/lib/trizone-keys/root.key")
-    assert mode.strip() == "600 10001"
+    mode = docker("exec", containers.container("n1"), "stat", "--format=%a %u", key, copy)
+    assert mode.splitlines() == ["600 10001"] * 2
 
 
 def test_writes_through_one_router_are_visible_through_the_other(containers: ComposeTarget, table: str) -> None:

@@ -118,6 +118,14 @@ def test_dynamodb_local_compose_file_from_the_aws_docs_keeps_data_across_a_kill(
     assert state_of(container)["ExitCode"] == 0
 
 
+def test_container_keeps_its_tables_across_a_restart_without_in_memory(up: Up, port: int) -> None:
+    container, endpoint = up(command="-jar DynamoDBLocal.jar -sharedDb"), f"http://{HOST}:{port}"
+    make_table(client_of(endpoint), "Songs")
+    docker("restart", container)
+    await_health(container)
+    assert client_of(endpoint, retries=True).list_tables()["TableNames"] == ["Songs"]
+
+
 def test_seeded_container_survives_node_kills_a_reset_and_a_restart(up: Up, port: int, tmp_path: Path) -> None:
     (tmp_path / "seed.json").write_text(json.dumps(TABLE))
     (tmp_path / "seed.json").chmod(0o644)

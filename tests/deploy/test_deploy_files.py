@@ -135,7 +135,7 @@ def test_nodes_and_routers_have_resource_limits_and_time_for_graceful_shutdown(n
 def test_a_node_keeps_its_data_on_its_own_volume(name: str) -> None:
     assert f"{name}:/var/lib/trizone/nodes" in SERVICES[name]["volumes"]
     assert SETTINGS.node(name).data.startswith("/var/lib/trizone/nodes/")
-    shared = {"cluster", "archive", "buckets", "keys", "routers", "prometheus", "grafana"}
+    shared = {"cluster", "archive", "buckets", "keys", "keys-copy", "routers", "prometheus", "grafana"}
     assert COMPOSE["volumes"].keys() == {*shared, *EXTRAS, *(node.id for node in SETTINGS.nodes)}
 
 
@@ -143,9 +143,11 @@ def test_a_node_keeps_its_data_on_its_own_volume(name: str) -> None:
 def test_all_processes_share_the_root_key_and_only_routers_can_write_it(name: str) -> None:
     dockerfile = (ROOT / "deploy" / "Dockerfile").read_text()
     [directory] = re.findall(rf"{root_key.VARIABLE}=(\S+)/root.key {volumes.VARIABLE}=1", dockerfile)
+    [copy] = re.findall(rf"{root_key.COPY_VARIABLE}=(\S+)/root.key", dockerfile)
     # A new volume gets the owner and mode of the image's directory.
-    assert f"--owner trizone --group trizone --mode 700 {directory}\n" in dockerfile
-    assert f"${{TRIZONE_KEYS:-keys}}:{directory}{'' if name.startswith('r') else ':ro'}" in SERVICES[name]["volumes"]
+    assert f"--owner trizone --group trizone --mode 700 {directory} {copy}\n" in dockerfile
+    mode = "" if name.startswith("r") else ":ro"
+    assert {f"${{TRIZONE_KEYS:-keys}}:{directory}{mode}", f"keys-copy:{copy}{mode}"} <= {*SERVICES[name]["volumes"]}
 
 
 @pytest.mark.parametrize("name", MEMBERS)

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.unit
 
 DIRECTORY = FILE.parent / "regions"
 SERVICES = yaml.safe_load((DIRECTORY / "compose.yaml").read_text())["services"]
-KEYS = "keys:/var/lib/trizone-keys"
+KEYS = ("keys:/var/lib/trizone-keys", "keys-copy:/var/lib/trizone-keys-copy")
 
 
 @pytest.mark.parametrize("side", ["east", "west"])
@@ -30,7 +30,7 @@ def test_multi_region_compose_file_matches_the_single_region_file(side: str) -> 
         common_keys = single[name].keys() - {"ports", "networks", "volumes", "depends_on", "environment"}
         assert {key: SERVICES[host][key] for key in common_keys} == {key: single[name][key] for key in common_keys}
         assert f"{side}:/var/lib/trizone/data:ro" in SERVICES[host]["volumes"]
-        assert (KEYS if name == "r1" else f"{KEYS}:ro") in SERVICES[host]["volumes"]
+        assert {one if name == "r1" else f"{one}:ro" for one in KEYS} <= {*SERVICES[host]["volumes"]}
         assert SERVICES[host]["networks"] == ([side, "between"] if name == "r1" else [side])
 
 
@@ -45,7 +45,7 @@ def test_added_nodes_are_configured_to_join_the_initial_nodes_of_their_region(si
         assert service["depends_on"] == [node.host for node in founders]
         assert (service["scale"], service["networks"]) == (0, [side])
         own = [f"{side}:/var/lib/trizone/data:ro", f"{side}-{name}:/var/lib/trizone/nodes"]
-        assert service["volumes"] == [*own, f"{KEYS}:ro"]
+        assert service["volumes"] == [*own, *(f"{one}:ro" for one in KEYS)]
 
 
 @pytest.mark.parametrize(("side", "other_side"), [("east", "west"), ("west", "east")])

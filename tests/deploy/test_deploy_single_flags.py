@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shlex
 from pathlib import Path
 
@@ -28,6 +29,8 @@ CLOSED = with_ports(DEFAULT, {"r1.http_port": 20000, "r1.grpc_port": 20001, "r1.
     ("command", "db_path", "shared_db", "port"),
     [
         ("", None, False, None),
+        (JAR, ".", False, None),
+        (f"{JAR} -sharedDb", ".", True, None),
         (f"{JAR} -inMemory", None, False, None),
         (f"{JAR} -sharedDb -dbPath ./data", "data", True, None),
         ("-jar ./DynamoDBLocal.jar -port 4569 -sharedDb -inMemory", None, True, 4569),
@@ -40,6 +43,12 @@ def test_common_dynamodb_local_command_lines_are_supported(command, db_path, sha
     launch = parse(shlex.split(command))
     assert (launch.action, launch.shared_db, launch.options.http_port) == ("serve", shared_db, port)
     assert launch.db_path == (db_path and Path(db_path))
+
+
+def test_default_command_of_the_image_is_temporary_unless_the_variable_names_a_directory() -> None:
+    dockerfile = (Path(__file__).parents[2] / "deploy" / "Dockerfile").read_text()
+    command = json.loads(dockerfile.partition('ENTRYPOINT ["java"]')[2].partition("\nCMD ")[2].splitlines()[0])
+    assert (parse(command).db_path, parse(command, "-dbPath data").db_path) == (None, Path("data"))
 
 
 def test_each_ignored_dynamodb_local_flag_is_reported_once() -> None:
@@ -96,6 +105,7 @@ def test_help_and_version_start_nothing(flag: str, action: str) -> None:
         ("--durability fast", "", "--durability must be sync or os"),
         ("-sharedDb=false", "", "-sharedDb does not take a value"),
         ("-inMemory", "-dbPath data", "-inMemory cannot be combined with -dbPath"),
+        (JAR, "--control-port 9000", "--control-port needs -inMemory"),
         ("-sharedDb --regions a,b", "", "-sharedDb cannot be combined with --regions"),
         ("", "--seed 'open", "cannot read TRIZONE_OPTIONS: no closing quotation"),
     ],

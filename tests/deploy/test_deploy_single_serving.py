@@ -25,6 +25,7 @@ from local.base.processes import module_command
 from local.control.access import control_address
 from local.data_dir.folder import ClusterFolder
 from local.settings.ports import RANGE_VARIABLE, PortClaims, free_ports
+from runtime.root_key import VARIABLE
 from testbed.harness.clients import client_of
 from testbed.harness.settings import HOST, free_http_port
 from testbed.harness.waiting import wait_until
@@ -34,6 +35,7 @@ KEY = {"pk": {"S": "one"}}
 
 def entry_point(home: Path, *arguments: str, options: str = "") -> subprocess.Popen[str]:
     environment = {"TRIZONE_DATA": str(home / "state" / "data"), "TRIZONE_OPTIONS": options, "TMPDIR": str(home)}
+    environment[VARIABLE] = ""
     return subprocess.Popen(
         module_command("deploy.single", "-jar", "DynamoDBLocal.jar", *arguments),
         cwd=home,
@@ -81,21 +83,23 @@ def port(tmp_path: Path) -> Iterator[int]:
 
 @pytest.mark.rotating("deploy")
 @pytest.mark.cluster
-def test_tables_survive_a_kill_with_db_path_and_shared_db_flags(tmp_path: Path, port: int) -> None:
+def test_tables_and_the_root_key_are_kept_in_the_working_directory(tmp_path: Path, port: int) -> None:
     old_file, link, endpoint = tmp_path / "shared-local-instance.db", tmp_path / "state/data", f"http://{HOST}:{port}"
     old_file.write_text("SQLite")
-    with started(tmp_path, port, "-sharedDb", "-dbPath", ".") as process:
+    with started(tmp_path, port, "-sharedDb") as process:
         assert problem(str(link)) == "the cluster is starting"
         assert "are not read or changed: shared-local-instance.db" in read_until(process, READY_LINE)
         assert problem(str(link)) == ""
         assert "InMemory:\tfalse\nDbPath:\t.\nSharedDb:\ttrue\n" in read_until(process, "CorsParams:")
         client_of(endpoint, region="eu-west-1").put_item(TableName="Songs", Item=KEY)
+        client_of(endpoint).create_table(**table_definition("Secret"), SSESpecification={"Enabled": True})
         with pytest.raises(urllib.error.HTTPError, match="400") as caught:
             urllib.request.urlopen(endpoint, timeout=30)
         caught.value.close()
         assert ClusterFolder(link).settings().durability == "sync"
         assert control_address(ClusterFolder(link)) == ""
     assert "refused" in problem(str(link))
+    (tmp_path / "trizone" / "root.key").unlink()
     with started(tmp_path, port, "-sharedDb", "-dbPath", ".") as process:
         read_until(process, READY_LINE)
         with trizone.Client([f"{HOST}:{port + 1}"], region="ap-south-1") as sdk:
@@ -103,12 +107,13 @@ def test_tables_survive_a_kill_with_db_path_and_shared_db_flags(tmp_path: Path, 
         process.terminate()
         assert process.wait(60) == 0
     assert old_file.read_text() == "SQLite"
+    assert (tmp_path / "trizone/root.key").read_text() == (tmp_path / "trizone/data.secrets/root.key").read_text()
 
 
 @pytest.mark.cluster
 def test_in_memory_mode_starts_with_the_seed_tables_and_deletes_all_data_on_exit(tmp_path: Path, port: int) -> None:
     with started(
-        tmp_path, port, f"--control-port={port + 3}", "--write-error-rate", "1", "-cors", "a.example"
+        tmp_path, port, "-inMemory", f"--control-port={port + 3}", "--write-error-rate", "1", "-cors", "a.example"
     ) as process:
         read_until(process, "router r1 is serving")
         wait_until(lambda: is_open(port), timeout_s=60, what="the port to open")
@@ -153,6 +158,6 @@ def test_a_db_path_that_does_not_exist_is_not_created(tmp_path: Path) -> None:
 def test_internal_services_never_take_a_port_given_on_the_command_line(tmp_path: Path, monkeypatch, flag: str) -> None:
     public = free_http_port(tmp_path, 1)
     monkeypatch.setenv(RANGE_VARIABLE, f"{public}-{public}")
-    with entry_point(tmp_path, flag, str(public)) as process:
+    with entry_point(tmp_path, "-inMemory", flag, str(public)) as process:
         output, _ = process.communicate(timeout=60)
     assert f"cannot find 1 consecutive free ports between {public} and {public}" in output
