@@ -8,7 +8,7 @@ import random
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from dynamo.errors import DynamoError, resource_not_found
+from dynamo.errors import DynamoError, resource_not_found, validation
 from router.access.authorizer import Authorizer
 from router.capacity.meter import Meter
 from router.operations.call import Call, operation_of
@@ -26,7 +26,7 @@ from runtime.json_type import Json
 from runtime.root_key import RootKey
 from runtime.steady_clock import SteadyClock
 from runtime.threads import RunBlocking
-from services.archive.stores import Stores
+from services.archive.stores import READ_ONLY_ADVICE, Stores
 from services.jobs.barrier import ResetBarrier
 from services.jobs.client import AwaitedCall, LocalClient
 from services.jobs.table import JobTable
@@ -91,9 +91,9 @@ class Cluster:
         self.authorizer = authorizer
         self.certificates = certificates
         self.meter = meter
-        self.reaches_majority = lambda: dispatcher.reaches_majority
+        self.reaches_majority: Callable[[], bool] = lambda: dispatcher.reaches_majority
         # The newest hybrid time that a node has reported to this process, or 0.
-        self.hybrid_time = lambda: dispatcher.cluster_time
+        self.hybrid_time: Callable[[], int] = lambda: dispatcher.cluster_time
         self.services = operations.services
         self.copy, self.clock = self.services.copy, self.services.clock
         self.client = LocalClient(operations)
@@ -108,6 +108,11 @@ class Cluster:
         """Return this process's instance of a class that a feature lists in `Feature.parts`."""
         part: Part = self.parts[kind]
         return part
+
+    def require_archive(self) -> None:
+        """Raise ValidationException if there is no archive, for which a job would wait forever."""
+        if not self.stores.has_archive:
+            raise validation(f"The cluster has no archive: {self.stores.archive} is read-only. {READ_ONLY_ADVICE}")
 
     def new_id(self) -> str:
         """Return a new id for the end of an ARN. Ids sort by creation time."""
