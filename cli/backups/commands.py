@@ -98,8 +98,8 @@ def list_backups(
         report = operator.fresh_report()
         warnings, is_damaged = archive_warnings(report, operator.settings, folder.cluster_id()), False
     else:
-        other = OtherArchive(from_url, folder, config)
-        report = {"backups": other.backups}
+        other = OtherArchive(from_url, folder, config, with_recovery=True)
+        report = {"backups": other.backups, "recoveries": other.recoveries}
         warnings, is_damaged = [], bool(other.unreadable)
     known = {table_of(one) for kind in ROW_KINDS for one in report.get(kind, ())}
     report |= {kind: [one for one in report.get(kind, ()) if table in ("", table_of(one))] for kind in ROW_KINDS}

@@ -31,6 +31,8 @@ def tables(report: Json) -> list[FittedTable]:
     jobs = sorted(report["jobs"], key=lambda one: (one["is_active"], one["id"]))
     # Every running job is shown, however many there are.
     shown = jobs[-max(JOBS_SHOWN_MAX, sum(one["is_active"] for one in jobs)) :]
+    # In an archive, several clusters may have recorded tables of the same name.
+    id_heading = {"id" for one in report["recoveries"] if "id" in one}
     made = (
         _table(
             "backups",
@@ -39,7 +41,7 @@ def tables(report: Json) -> list[FittedTable]:
         ),
         _table(
             "point-in-time recovery",
-            ("table", "state", "earliest", "latest", "days", "stored"),
+            ("table", "state", "earliest", "latest", "days", "stored", *id_heading),
             map(_recovery, report["recoveries"]),
         ),
         _table("schedules", ("table", "name", "cron", "keeps", "next", "last"), map(_schedule, report["schedules"])),
@@ -86,7 +88,10 @@ def _backup(one: Json) -> Sequence[str]:
 
 def _recovery(one: Json) -> Sequence[str]:
     state = "has gaps" if one["missing"] else "on" if one["done"] >= 1 else f"copying {_percent(one)}"
-    return _table_label(one), state, *window(one), str(one["days"]), decimal(one["stored_bytes"])
+    figures = str(one["days"]), decimal(one["stored_bytes"])
+    if "id" in one:
+        return _table_label(one), state if one["missing"] else "archived", *window(one), *figures, one["id"]
+    return _table_label(one), state, *window(one), *figures
 
 
 def _schedule(one: Json) -> Sequence[str]:

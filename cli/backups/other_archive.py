@@ -8,27 +8,32 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from cli.backup_lines import local_time
-from cli.backups.admin import BackupOperator, find_backup, id_of, region_of
+from cli.backups.admin import BackupOperator, find_backup, id_of, region_of, rows_of_table
+from cli.backups.listing import window
 from cli.backups.progress import bar
 from cli.console import note
 from dynamo.arns import in_own_account
 from local.base.errors import EXIT_USAGE, CommandError
 from local.data_dir.folder import DEFAULT_CONFIG, ClusterFolder, read_settings, settings_to_start
-from local.security.root_key import key_path
+from local.security.root_key import root_key_of
 from runtime.clock import SystemClock
 from runtime.json_type import Json
-from runtime.root_key import VARIABLE, open_root_key
+from runtime.root_key import VARIABLE
 from runtime.texts import printable
 from services.archive.encryption import EncryptedArchive, KeyUnavailable
 from services.archive.locations import open_store, stores_of
-from services.archive.manifest import Manifest, backup_ids, copy_backup, read_manifest
+from services.archive.manifest import RECOVERY_PREFIX, Manifest, backup_ids, copy_backup, read_manifest
 from services.archive.runs import Damaged
 from services.archive.stores import BadName, BucketMissing, ObjectMissing, ObjectStore, StoreUnavailable
 from topology.settings.cluster import ClusterSettings
 
-_FROM_HINT = "set --from to the directory or s3://bucket/prefix that contains `manifests`, such as data/archive"
+if TYPE_CHECKING:
+    from cli.backups.other_recovery import OtherRecovery
+
+_FROM_HINT = "set --from to the directory or s3://bucket/prefix with `manifests` or `recovery`, such as data/archive"
 _ROOT_KEY_HINT = f"set security.root_key_file or {VARIABLE} to the root key of the cluster that made the backup"
 
 
@@ -44,7 +49,7 @@ def _as_command_errors() -> Iterator[None]:
         hint = "fix the error and try again; to use other S3 settings for --from, add --config FILE"
         raise CommandError(printable(str(error)), hint=hint) from error
     except Damaged as error:
-        raise CommandError(printable(str(error)), hint="restore another backup, or another copy of this one") from error
+        raise CommandError(printable(str(error)), hint="restore another backup, time or copy of the archive") from error
 
 
 def _settings_of(folder: ClusterFolder, config: Path | None) -> ClusterSettings:
@@ -77,13 +82,15 @@ def _row(manifest: Manifest) -> Json:
 class OtherArchive:
     """Another cluster's archive. The constructor reads all manifests and can raise CommandError."""
 
-    def __init__(self, url: str, folder: ClusterFolder, config: Path | None) -> None:
+    def __init__(self, url: str, folder: ClusterFolder, config: Path | None, *, with_recovery: bool) -> None:
         self.backups: list[Json] = []
         # One error message for each manifest that could not be read.
         self.unreadable: list[str] = []
         self._key_problem = ""
+        self.recoveries: list[Json] = []
+        self._recordings: dict[str, OtherRecovery] = {}
         settings = _settings_of(folder, config)
-        self._root_key = open_root_key(str(key_path(folder, settings)))
+        self._root_key = root_key_of(folder, settings)
         with _as_command_errors():
             self._store = open_store(url, settings.s3, Path())
             self._manifests = EncryptedArchive(self._store, self._root_key)
@@ -95,8 +102,25 @@ class OtherArchive:
                 except KeyUnavailable as error:
                     self._key_problem = printable(f"backup {backup_id} is encrypted and cannot be read: {error}")
                     self._skip(self._key_problem)
-        if not self.backups and not self.unreadable:
+            objects = self._store.list(RECOVERY_PREFIX) if with_recovery else ()
+            for root in sorted({one.name.rpartition("/")[0] + "/" for one in objects if one.name.count("/") == 3}):
+                self._add_recovery(root, settings)
+        if not (self.backups or self.recoveries or self.unreadable):
             raise CommandError(f"no backups found in {self._store}", hint=_FROM_HINT, exit_code=EXIT_USAGE)
+
+    def _add_recovery(self, root: str, settings: ClusterSettings) -> None:
+        # Deferred, because it loads most of the router.
+        from cli.backups.other_recovery import OtherRecovery
+
+        try:
+            recovery = OtherRecovery(self._store, root, self._root_key, settings.kms)
+        except (Damaged, KeyUnavailable) as error:
+            self._skip(printable(f"the recovery data in {root} cannot be restored: {error}"))
+        else:
+            self._recordings[recovery.window.recording_id] = recovery
+            self.recoveries.append(recovery.row())
+            if damage := next((run.damage for run in recovery.window.chain.runs if run.damage), None):
+                self._skip(printable(damage))
 
     def _skip(self, reason: str) -> None:
         self.unreadable.append(reason)
@@ -111,7 +135,27 @@ class OtherArchive:
         backup = find_backup(self.backups, given, "`backup list` with the same --from lists the available backups")
         return backup | {"arn": in_own_account(backup["arn"])}
 
-    def copy_to_cluster(self, backup: Json, operator: BackupOperator) -> None:
+    def copy_time_to_cluster(self, given: str, region: str, time_ms: int | None, operator: BackupOperator) -> Json:
+        """Give the cluster a backup of a table at a time, or at the latest one. `given` is a name, an ARN or an id."""
+        rows = [row for row in self.recoveries if row["id"] == given] or rows_of_table(self.recoveries, region, given)
+        if len(rows) != 1:
+            text = f"{self._store} has {len(rows) or 'no'} restorable recovery histories of {given} in {region}"
+            hint = "`backup list` with the same --from lists them; you can give an ID instead of the table's name"
+            raise CommandError(printable(text), hint=hint, exit_code=EXIT_USAGE)
+        recovery = self._recordings[rows[0]["id"]]
+        if time_ms is not None and not recovery.window.contains(time_ms):
+            text = f"{given} can be restored from {' to '.join(window(rows[0]))} (local time)"
+            raise CommandError(printable(text), hint="use a time in that range, or latest", exit_code=EXIT_USAGE)
+        if refusal := time_ms and recovery.window.clock_refusal(time_ms):
+            raise CommandError(refusal, hint="for example, use --at latest", exit_code=EXIT_USAGE)
+        manifest = recovery.backup_at(min(time_ms or recovery.window.latest_ms, recovery.window.latest_ms))
+        backup = _row(manifest) | {"arn": manifest.arn}
+        self.copy_to_cluster(backup, operator, (recovery, manifest))
+        return backup
+
+    def copy_to_cluster(
+        self, backup: Json, operator: BackupOperator, made_from: tuple[OtherRecovery, Manifest] | None = None
+    ) -> None:
         """Copy a backup into the cluster's archive unless an intact copy exists. Check that the cluster lists it."""
         if 0 < backup["expires_ms"] <= SystemClock.wall_ms():
             raise CommandError(f"the backup expired at {local_time(backup['expires_ms'])}", hint="choose another one")
@@ -123,9 +167,12 @@ class OtherArchive:
         own = stores_of(operator.settings, operator.folder.path).archive
         try:
             with _as_command_errors(), bar(f"copying {backup['name']}") as move:
-                manifest = read_manifest(self._manifests, id_of(backup))
+                recovery, manifest = made_from or (None, read_manifest(self._manifests, id_of(backup)))
                 _copy_kms_key(manifest, self._store, own)
-                copy_backup(manifest, self._store, own, self._root_key, move, encrypt_with=version)
+                if recovery is None:
+                    copy_backup(manifest, self._store, own, self._root_key, move, encrypt_with=version)
+                else:
+                    recovery.write_backup(manifest, own, version, move)
         except KeyboardInterrupt:
             note("copy interrupted; the restore was not started")
             raise

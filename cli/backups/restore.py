@@ -5,6 +5,7 @@ Invariant: unless `--no-wait` is given, the command succeeds only once the table
 
 from __future__ import annotations
 
+import shlex
 from typing import Annotated, NamedTuple
 
 import typer
@@ -27,6 +28,7 @@ from runtime.json_type import Json
 from runtime.plurals import counted
 from runtime.spelling import did_you_mean
 from runtime.texts import printable
+from services.archive.locations import stores_of
 from topology.base.job_kinds import RESTORE
 
 
@@ -58,16 +60,17 @@ def restore(
     Example: trizone backup restore before-sale Orders2
     Example: trizone backup restore Orders Orders2 --at 14:03:27
     Example: trizone backup restore before-sale Orders --from /mnt/archive
+    Example: trizone backup restore Orders Orders --at latest --from /mnt/archive
     """
-    if at is not None and from_url is not None:
-        raise CommandError("--at cannot be used with --from", hint="omit --at or --from", exit_code=EXIT_USAGE)
     check_name("table", new_table)
     operator = BackupOperator(ClusterFolder(data))
-    if at is not None:
-        found = _point_in_time_source(operator, source, at, region or DEFAULT_REGION)
-    else:
-        other = None if from_url is None else OtherArchive(from_url, operator.folder, config)
+    other = None if from_url is None else OtherArchive(from_url, operator.folder, config, with_recovery=at is not None)
+    if at is None:
         found = _backup_source(operator, source, other, region)
+    elif other is None:
+        found = _point_in_time_source(operator, source, new_table, at, region or DEFAULT_REGION)
+    else:
+        found = _source_of(other.copy_time_to_cluster(source, region or DEFAULT_REGION, _time_ms(at), operator), region)
     earlier = {job["id"] for job in operator.report()["jobs"]}
 
     def own_job(report: Json) -> list[Json]:
@@ -85,12 +88,20 @@ def restore(
     print_result(job, f"{new_table} is {state}: {found.title}", as_json)
 
 
-def _point_in_time_source(operator: BackupOperator, table: str, at: str, region: str) -> _Source:
+def _time_ms(at: str) -> int | None:
     try:
-        time_ms = parse_time(at, SystemClock.wall_ms())
+        return parse_time(at, SystemClock.wall_ms())
     except ValueError as error:
         hint = "use a time such as 14:03:27, '2026-03-01 14:03:27', 2026-03-01T13:03:27Z or latest"
         raise CommandError(f"--at: {error}", hint=hint, exit_code=EXIT_USAGE) from error
+
+
+def _point_in_time_source(operator: BackupOperator, table: str, new_table: str, at: str, region: str) -> _Source:
+    time_ms, archive = _time_ms(at), stores_of(operator.settings, operator.folder.path).archive
+    words = [table, new_table, "--at", at, "--from", str(archive), *(["--region", region] * (region != DEFAULT_REGION))]
+    lost = (
+        f"if a lost cluster had the table, run `{TRIZONE} backup restore {shlex.join(words)}{operator.folder.option}`"
+    )
     when = local_time(time_ms) if time_ms is not None else "the latest time"
     report = operator.report()
     is_backup = any(table in (one["name"], one["arn"], id_of(one)) for one in report["backups"])
@@ -98,9 +109,11 @@ def _point_in_time_source(operator: BackupOperator, table: str, at: str, region:
         raise CommandError(printable(f"{table} is a backup, not a table"), hint="omit --at", exit_code=EXIT_USAGE)
     has_backups = bool(rows_of_table(report["backups"], region, table))
     deleted = f"to restore a deleted table, name one of its backups and omit --at; see `{operator.list_command}`"
-    operator.require_table(table, region, deleted if has_backups else "")
+    operator.require_table(table, region, f"{deleted if has_backups else 'check the name and --region'}; {lost}")
     enable = f"{TRIZONE} backup recovery TABLE on{operator.folder.option}"
     hints = {"is not enabled": f"--at requires point-in-time recovery; enable it for future restores with `{enable}`"}
+    hints["is not enabled"] += f"; {lost}"
+    hints["was ahead"] = "for example, use --at latest"
     for recovery in rows_of_table(report["recoveries"], region, table):
         restorable = " to ".join(window(recovery))
         hints["RestoreDateTime"] = f"you requested {when}, but {table} can be restored from {restorable} (local time)"
@@ -121,5 +134,9 @@ def _backup_source(operator: BackupOperator, given: str, other: OtherArchive | N
     else:
         backup = other.find(given)
         other.copy_to_cluster(backup, operator)
+    return _source_of(backup, region)
+
+
+def _source_of(backup: Json, region: str) -> _Source:
     title = printable(f"{table_of(backup)} as of {local_time(backup['moment_ms'])}")
     return _Source(title, region or region_of(backup), "RestoreTableFromBackup", {"BackupArn": backup["arn"]}, {})

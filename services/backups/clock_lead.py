@@ -47,7 +47,8 @@ class LeadWatch:
     def note(self, applied_times: list[int]) -> None:
         clock, nodes_ms = self._cluster.clock, max(applied_times) >> 16
         wall_ms = clock.wall_ms()
-        if nodes_ms != max(self._times) >> 16:
+        # Shipping advances even a time that stands still by one millisecond.
+        if nodes_ms - (max(self._times) >> 16) not in (0, 1):
             self._moved_s = clock.monotonic()
         if not lead_ms(nodes_ms, wall_ms):
             # Just after a jump of this clock, the nodes may agree with it only because they share it.

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from typing import Final
 
-from services.archive.chain import FOREVER, end_of_ms
+from services.archive.chain import end_of_ms
 from services.archive.runs import Run, Version, key_of, versions_in
 from services.backups.clock_lead import LeadWatch
 from services.backups.partitions import RETRY_S, States
@@ -88,7 +88,8 @@ class Shipper:
                 lead.note([state.applied_time for state in states.values()])
                 if self._is_due(states):
                     # Another cluster can restore only up to the closed time, which idle partitions would hold back.
-                    await self._ship(await self._advance(states, FOREVER) if self._is_eager else states)
+                    now = end_of_ms(max(state.applied_time for state in states.values()) >> 16)
+                    await self._ship(await self._advance(states, now) if self._is_eager else states)
             await recording.update_manifest()
             await recording.job_list.next_poll()
 

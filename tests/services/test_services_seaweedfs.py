@@ -125,6 +125,10 @@ def test_a_table_is_restored_from_a_real_bucket(cluster: LocalCluster, db: Any, 
     assert items(db, "FromBackup") == items(db, "FromRecovery") == items(db, "Orders")
     assert s3.list_objects_v2(Bucket="archive", Prefix="trizone/manifests/")["KeyCount"] == 1
 
+    arguments = "restore", "Orders", "FromArchive", "--at", "latest", "--from", "s3://archive/trizone"
+    wait_until(lambda: run_on(cluster, "backup", *arguments).code == 0, what="a restore from the archive", timeout_s=90)
+    assert items(db, "FromArchive") == items(db, "Orders")
+
 
 def test_an_encrypted_export_is_imported_again(db: Any, s3: Any) -> None:
     job = exported(db, S3Bucket="files", S3Prefix="out", S3SseAlgorithm="AES256", S3BucketOwner="123456789012")
