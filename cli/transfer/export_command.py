@@ -55,7 +55,7 @@ def export_table(
     file_format: FormatOption = None,
     encoding: Annotated[str, typer.Option(help="File encoding. Excel recognizes utf-8-sig.")] = "utf-8",
     delimiter: Annotated[str, typer.Option(help="CSV delimiter (default: a comma, or a tab in a .tsv file).")] = "",
-    raw: Annotated[bool, typer.Option("--raw", help="Do not put ' before CSV text that looks like a formula.")] = False,
+    raw: Annotated[bool, typer.Option("--raw", help="Write plain CSV, without types or formula escapes.")] = False,
     force: Annotated[bool, typer.Option("--force", help="Replace the file if it exists.")] = False,
     region: RegionOption = "",
     data: DataOption = DEFAULT_FOLDER,
@@ -87,7 +87,9 @@ def export_table(
         with _output(file, force=force) as output, closing(_scanned(client, description["ItemCount"])) as items:
             sink = _Sink(output, encoding, keys)
             if kind is Format.CSV:
-                _write_csv(items, sink, keys, lambda columns: CsvRows(columns, delimiter, escapes_formulas=not raw))
+                _write_csv(items, sink, keys, lambda columns: CsvRows(columns, delimiter, is_raw=raw))
+                if raw:
+                    note("--raw omits types and empty strings, so importing the file may not restore the same items")
             else:
                 sink.write_all(items, ion_line if kind is Format.ION else json_line)
     if not is_stdout:
@@ -103,11 +105,17 @@ class _Sink:
         self._output = output
         self._encoding = encoding
         self._encoder = codecs.getincrementalencoder(encoding)()
+        self._decoder = codecs.getincrementaldecoder(encoding)("replace")
         self._keys = keys
 
     def write(self, line: str, item: Item | None = None) -> None:
         try:
-            self._output.write(self._encoder.encode(line))
+            data = self._encoder.encode(line)
+            # Some encodings substitute a similar character, as Shift JIS does for the yen sign.
+            if (decoded := self._decoder.decode(data)) != line:
+                at = next((at for at, character in enumerate(line) if character != decoded[at : at + 1]), 0)
+                raise UnicodeEncodeError(self._encoding, line, at, at + 1, "substituted")
+            self._output.write(data)
         except UnicodeEncodeError as error:
             key = item and orjson.dumps({name: item[name] for name in self._keys}).decode()
             where = f"the item {key}" if key else "an attribute name"
@@ -147,10 +155,6 @@ def _write_csv(items: Iterable[Item], sink: _Sink, keys: list[str], rows_of: Cal
             while lines := spool.readlines(_STEP_BYTES):
                 sink.write_all(map(orjson.loads, lines), rows.row)
                 show(sink.items, total)
-    if rows.escaped:
-        note(f"fields prefixed with ' so that spreadsheets show them as text: {rows.escaped:,}; --raw disables this")
-    if rows.flattened:
-        note(f"lists, maps, sets, booleans and nulls that lost their type: {rows.flattened:,}; JSON keeps all types")
 
 
 @contextmanager

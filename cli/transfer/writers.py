@@ -1,6 +1,6 @@
 """Formats items as DynamoDB JSON, Ion or CSV. Pure.
 
-Invariant: a string never becomes a spreadsheet formula, unless the user passes --raw.
+Invariant: unless the user passes --raw, `trizone import` restores every item exactly, and no string becomes a formula.
 """
 
 from __future__ import annotations
@@ -13,10 +13,10 @@ import orjson
 
 from dynamo.ion_text import ion_struct
 from dynamo.values import AttributeValue, Item
+from services.imports.csv_cells import MARK, cell_of
 
 # Excel's column limit. Without a limit, a table whose attribute names are data would give a file of quadratic size.
 COLUMNS_MAX: Final = 16_384
-_FORMULA_STARTS: Final = ("=", "+", "-", "@", "\t", "\r")
 
 
 def json_line(item: Item) -> str:
@@ -29,19 +29,20 @@ def ion_line(item: Item) -> str:
 
 
 class CsvRows:
-    """Formats rows with fixed columns, and counts what CSV cannot represent exactly."""
+    """Formats rows with fixed columns."""
 
-    def __init__(self, columns: Sequence[str], delimiter: str, *, escapes_formulas: bool) -> None:
-        self.escaped = 0
-        self.flattened = 0
+    def __init__(self, columns: Sequence[str], delimiter: str, *, is_raw: bool) -> None:
         self._columns = columns
-        self._escapes_formulas = escapes_formulas
+        self._field = _raw_cell if is_raw else cell_of
+        self._mark = "" if is_raw else MARK
         self._delimiter = delimiter
-        # A spreadsheet may also split at other delimiters, and the text after one could be a formula.
-        self._needs_quotes = re.compile(f'[",;\t\r\n{re.escape(delimiter)}]').search
+        # A spreadsheet may also split at other delimiters, and the text after one could be a formula. A space at the
+        # end could be taken for padding.
+        self._needs_quotes = re.compile(f'[",;\t\r\n{re.escape(delimiter)}]| $').search
 
     def header(self) -> str:
-        return self._line([self._text(name) for name in self._columns])
+        first, *others = (self._field({"S": name}) for name in self._columns)
+        return self._line([first + self._mark, *others])
 
     def row(self, item: Item) -> str:
         """Format an item as a line. A missing attribute becomes an empty field."""
@@ -52,17 +53,7 @@ class CsvRows:
         # CSV readers skip an empty line, so write an empty quoted field instead.
         return (self._delimiter.join(cells) or '""') + "\r\n"
 
-    def _field(self, value: AttributeValue) -> str:
-        ((kind, inner),) = value.items()
-        if kind in ("S", "B"):
-            return self._text(inner)
-        if kind == "N":
-            return str(inner)
-        self.flattened += 1
-        return "" if kind == "NULL" else orjson.dumps(inner if kind == "BOOL" else value).decode()
 
-    def _text(self, text: str) -> str:
-        if self._escapes_formulas and text.startswith(_FORMULA_STARTS):
-            self.escaped += 1
-            return f"'{text}"
-        return text
+def _raw_cell(value: AttributeValue) -> str:
+    ((kind, inner),) = value.items()
+    return str(inner) if kind in ("S", "B") else "" if kind == "NULL" else cell_of(value)

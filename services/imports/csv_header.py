@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
+from services.imports.csv_cells import is_marked, name_of
 from services.imports.csv_rows import Dialect
 from services.imports.entries import Place
 from services.imports.text import Unreadable
@@ -33,6 +34,8 @@ class Header(NamedTuple):
     dialect: Dialect
     start: int
     end: int
+    # The cells of the header if it has the mark of `trizone export`, so that the file's cells are typed.
+    marked: Sequence[str] = ()
 
 
 def find_header(head: str, keys: Sequence[str], delimiter: str, names: Sequence[str]) -> Header:
@@ -50,7 +53,7 @@ def find_header(head: str, keys: Sequence[str], delimiter: str, names: Sequence[
     if not found:
         raise _missing(head, keys)
     # Prefer a line with several names, because a title line may consist of just the key's name.
-    return next((one for one in found if sum(map(bool, one.names)) > 1), found[0])
+    return next((one for one in found if one.marked or sum(map(bool, one.names)) > 1), found[0])
 
 
 def rows_above(head: str, header: Header) -> Iterator[tuple[Place, str]]:
@@ -74,7 +77,8 @@ def _candidates(head: str, keys: Sequence[str], delimiters: str) -> Iterator[Hea
         rest = _rest(line)
         for delimiter in delimiters:
             row = Dialect(delimiter, is_padded=True).split(rest)
-            names = [name if name in keys else name.strip() for name in row.fields]
+            marked = row.fields if is_marked(row.fields) else []
+            names = list(map(name_of, marked)) or [name if name in keys else name.strip() for name in row.fields]
             end = line.start() + row.length
             if (
                 not row.is_broken
@@ -83,7 +87,7 @@ def _candidates(head: str, keys: Sequence[str], delimiters: str) -> Iterator[Hea
             ):
                 gaps = max(line[0].count(f"{delimiter} "), line[0].count(f" {delimiter}"))
                 is_padded = 0 < len(names) - 1 <= gaps and Dialect(delimiter).split(rest) != row
-                yield Header(names, Dialect(delimiter, is_padded=is_padded), line.start(), end)
+                yield Header(names, Dialect(delimiter, is_padded=is_padded), line.start(), end, marked)
 
 
 def _missing(head: str, keys: Sequence[str]) -> Unreadable:

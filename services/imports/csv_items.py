@@ -1,5 +1,6 @@
 """Reads items from CSV. Table and index keys have their declared types, and all other values are strings.
 
+Only a file from `trizone export` has typed cells (services.imports.csv_cells).
 An empty field yields no attribute. Invariant: a row that does not match the header field by field is a fault, because
 its values may have shifted.
 """
@@ -11,6 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from runtime.spelling import did_you_mean
+from services.imports.csv_cells import TOTAL, is_marked, name_of, value_of
 from services.imports.csv_header import HEAD_CHARACTERS_MAX, Header, find_header, rows_above
 from services.imports.entries import Entry, InputFault, Place
 from services.imports.text import Text, Unreadable
@@ -30,6 +32,8 @@ class CsvOptions(NamedTuple):
     delimiter: str = ""
     names: Sequence[str] = ()
     required: Sequence[str] = ()
+    # False for ImportTable, because AWS would not find the key in a marked header.
+    reads_typed_cells: bool = True
 
 
 def read_csv(text: Text, options: CsvOptions) -> Iterator[Entry | InputFault]:
@@ -50,7 +54,8 @@ def read_csv(text: Text, options: CsvOptions) -> Iterator[Entry | InputFault]:
         if isinstance(row, InputFault):
             yield row
         elif columns.is_data(row[0]):
-            yield _garbled(text, line, *row) or _total(text, line, *row) or columns.entry(line, *row)
+            total = None if header.marked and row[0][0] != TOTAL else _total(text, line, *row)
+            yield _garbled(text, line, *row) or total or columns.entry(line, *row)
 
 
 def _header_of(text: Text, head: str, options: CsvOptions) -> Header:
@@ -61,7 +66,10 @@ def _header_of(text: Text, head: str, options: CsvOptions) -> Header:
             raise Unreadable(Place().after(head[: undecoded[0]]), f"{undecoded[1]}; {error}") from error
         raise
     line = Place().after(head[: header.start]).line
-    if fault := _garbled(text, line, header.names, "".join(header.names)):
+    if header.marked and not options.reads_typed_cells:
+        raise Unreadable(Place(line), "only `trizone import` reads this typed CSV; export the table as JSON or --raw")
+    cells = list(header.marked or header.names)
+    if fault := _garbled(text, line, cells, "".join(cells)):
         raise Unreadable(fault.place, fault.reason)
     seen: dict[str, int] = {}
     for column, name in enumerate(header.names, 1):
@@ -96,6 +104,8 @@ def _total(text: Text, line: int, fields: list[str], row: str) -> InputFault | N
 class _Columns:
     def __init__(self, header: Header, options: CsvOptions) -> None:
         self._names = header.names
+        self._marked = header.marked
+        self._options = options
         self._types = [options.types.get(name, "S") for name in header.names]
         self._fields_min = max(column for column, name in enumerate(header.names, 1) if name)
         # Spreadsheets use semicolons in locales where the comma is the decimal mark and the period groups thousands.
@@ -104,7 +114,8 @@ class _Columns:
     def is_data(self, fields: list[str]) -> bool:
         """Whether a row is neither empty nor a repetition of the header."""
         stripped = list(map(str.strip, fields))
-        return any(stripped) and (stripped != self._names or len(fields) == 1)
+        is_header = fields == self._marked if self._marked else stripped == self._names and len(fields) > 1
+        return any(stripped) and not is_header
 
     def entry(self, line: int, fields: list[str], row: str) -> Entry | InputFault:
         count, wanted = len(fields), len(self._names)
@@ -112,12 +123,24 @@ class _Columns:
             advice = "quote values that contain the delimiter" if count > wanted else "empty fields must be included"
             reason = f"the header has {wanted} fields but this row has {count}; {advice}"
             return InputFault(Place(line, min(count, wanted) + 1), reason, row)
+        if self._options.reads_typed_cells and is_marked(fields) and self._options.keys[0] in map(name_of, fields):
+            reason = "this is a header of `trizone export`; import each such file by itself, with its own header"
+            return InputFault(Place(line), reason, row, ends_file=True)
         item = {}
         for column, (name, kind, field) in enumerate(zip(self._names, self._types, fields, strict=False), 1):
-            if not (value := field if name and kind == "S" else field.strip()):
+            if not (value := field if name and (kind == "S" or self._marked) else field.strip()):
                 continue
             if not name:
                 return InputFault(Place(line, column), "this column has a value but no name in the header", row)
+            if self._marked:
+                try:
+                    item[name] = value_of(value)
+                except ValueError:
+                    reason = f"{value[:40]!r} is neither a plain number nor valid JSON; if it is text, put ' before it"
+                    return InputFault(Place(line, column), reason, row)
+                if name in self._options.required and kind not in item[name]:
+                    return InputFault(Place(line, column), f"the file gives this value a type other than {kind}", row)
+                continue
             if kind == "N" and self._is_period_ambiguous and _MAYBE_THOUSANDS.fullmatch(value):
                 reason = (
                     f"the period in {value} may be a thousands separator; "

@@ -61,18 +61,19 @@ def test_windows_1252_csv_is_imported_only_with_the_encoding_option(user: User, 
         {"id": {"N": "2"}, "name": {"S": "Müller €"}, "price": {"N": "7"}},
     ]
     user.run("export", "ExcelStock", sheet, "--encoding", "cp1252", "--delimiter", ";", "--force")
-    assert sorted(sheet.read_text("cp1252").splitlines()) == ["1;nut;6", "2;Müller €;7", "id;name;price"]
+    assert sorted(sheet.read_text("cp1252").splitlines()) == ["1;nut;6", "2;Müller €;7", "id (trizone);name;price"]
 
 
-@pytest.mark.parametrize("extension", ["json", "json.gz", "ion.zst"])
+@pytest.mark.parametrize("extension", ["json", "json.gz", "ion.zst", "csv"])
 def test_export_and_import_preserve_every_item(
     user: User, new_table: Callable[..., str], tmp_path: Path, extension: str
 ) -> None:
     origin, copy = new_table(), new_table()
     values = [{"N": "9" * 38}, {"B": b"\xff"}, {"NULL": True}, {"SS": ["é"]}, {"M": {"a": {"L": [{"BOOL": False}]}}}]
+    values += [{"S": ""}, {"S": "+15550100"}]
     for number, value in enumerate(values + [{"S": "😀\n" * 70_000}] * 4):
         user.db.put_item(TableName=origin, Item={"pk": {"S": str(number)}, "v": value})
-    assert "exported 9 items" in user.run("export", origin, tmp_path / f"all.{extension}").out
+    assert "exported 11 items" in user.run("export", origin, tmp_path / f"all.{extension}").out
     (tmp_path / f"all.{extension}").rename(tmp_path / "without-extension")
     user.run("import", copy, tmp_path)
     assert user.items(copy) == user.items(origin)
@@ -90,8 +91,15 @@ def test_csv_export_escapes_spreadsheet_formulas_unless_raw(user: User, new_tabl
     table = new_table()
     user.db.put_item(TableName=table, Item={"pk": {"S": "=1+1"}, "@n": {"N": "-1"}, "l": {"L": []}})
     escaped, raw = (user.run("export", table, "-", "--format", "csv", *more) for more in ([], ["--raw"]))
-    assert list(csv.reader(escaped.out.splitlines())) == [["pk", "'@n", "l"], ["'=1+1", "-1", '{"L":[]}']]
-    assert ("--raw" in escaped.err, raw.out.splitlines()[1].startswith("=1+1,")) == (True, True)
+    assert list(csv.reader(escaped.out.splitlines())) == [["pk (trizone)", "'@n", "l"], ["'=1+1", "-1", '{"L":[]}']]
+    assert list(csv.reader(raw.out.splitlines())) == [["pk", "@n", "l"], ["=1+1", "-1", '{"L":[]}']]
+    assert "--raw omits types" in raw.err
+
+
+def test_export_fails_if_the_encoding_substitutes_a_character(user: User, new_table: Callable[..., str]) -> None:
+    table = new_table()
+    user.db.put_item(TableName=table, Item={"pk": {"S": "¥5"}})
+    assert "cannot represent '¥'" in user.run("export", table, "-", "--encoding", "shift_jis", code=1).err
 
 
 def test_a_failed_export_keeps_the_old_file(user: User, new_table: Callable[..., str], tmp_path: Path) -> None:

@@ -8,6 +8,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from csv_samples import ITEMS, TEXTS
 
 from cli.transfer.writers import CsvRows, json_line
 from dynamo.values import Item
@@ -15,20 +16,9 @@ from server.admin.app import PAGE
 
 pytestmark = [pytest.mark.integration, pytest.mark.skipif(not shutil.which("node"), reason="needs Node.js")]
 
-TEXTS = ("=1+1", "+1", "-1", "@a", "\t=a", "\r=a", "a\n=b", '=HYPERLINK("a","b")', "a,=b", " ", "", "Müller 😀", "\x00")
-TEXTS += ("a;=b", "a\t=b")
-ITEMS: list[Item] = [
-    *({"pk": {"S": text}, f"{text}!": {"S": text}} for text in TEXTS),
-    {"pk": {"S": "numbers"}, "n": {"N": f"-0.{'1234567890' * 3}12345678"}, "ns": {"NS": ["1", "9" * 38]}},
-    {"pk": {"S": "others"}, "b": {"B": "+w=="}, "t": {"BOOL": True}, "z": {"NULL": True}, "l": {"L": [{"S": '"'}]}},
-    {
-        "pk": {"S": "names"},
-        "constructor": {"S": "a"},
-        "__proto__": {"M": {"é": {"N": "1"}}},
-        "😀": {"N": "1"},
-        "\uffee": {"N": "2"},
-    },
-]
+# Every character that could be special at the start of a text.
+CHARACTERS: list[Item] = [{"pk": {"S": chr(code)}} for code in (*range(0x3100), *range(0xFE00, 0x10010))]
+NAMES: list[Item] = [{"pk": {"S": "a"}} | {text: {"S": text} for text in TEXTS if text}]
 WRITE_FILES = """
 import { readFileSync } from "node:fs";
 import { csvLines, jsonLines } from "./page/files.js";
@@ -57,10 +47,10 @@ def test_javascript_unit_tests_of_the_page_pass(modules: Path) -> None:
     run_node(modules, str(shutil.copy(Path(__file__).parent / "page_logic.test.mjs", modules)))
 
 
-@pytest.mark.parametrize("items", [ITEMS, [{"pk": {"S": ""}}]], ids=["all types", "one empty field"])
+@pytest.mark.parametrize("items", [ITEMS, CHARACTERS, NAMES], ids=["all types", "characters", "names"])
 def test_console_download_matches_the_output_of_trizone_export(modules: Path, items: list[Item]) -> None:
     as_csv, as_json = json.loads(run_node(modules, "--input-type=module", "-e", WRITE_FILES, given=json.dumps(items)))
-    rows = CsvRows(["pk", *sorted({name for item in items for name in item} - {"pk"})], ",", escapes_formulas=True)
+    rows = CsvRows(["pk", *sorted({name for item in items for name in item} - {"pk"})], ",", is_raw=False)
     exported = rows.header() + "".join(map(rows.row, items))
     assert as_csv == f"\ufeff{exported}"
     assert as_json == "".join(map(json_line, items))

@@ -19,7 +19,7 @@ const FORMATS = {
     label: "CSV",
     type: "text/csv",
     lines: csvLines,
-    note: "Text that a spreadsheet would run as a formula gets a leading '. Lists, maps and sets are written as DynamoDB JSON.",
+    note: "Text that looks like a formula or another type gets a leading ', which trizone import removes. It restores all types.",
   },
 };
 

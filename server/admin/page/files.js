@@ -1,5 +1,5 @@
 // Items as the lines of a file, in the formats of `trizone export` (cli/transfer/writers.py). Pure.
-// Invariant: a string never becomes a spreadsheet formula, and a number keeps all its digits.
+// Invariant: `trizone import` restores every item exactly, and no string becomes a spreadsheet formula.
 
 import { attributeOf, columnsOf } from "./expressions.js";
 
@@ -9,7 +9,11 @@ export const DOWNLOAD_BYTES_MAX = 64 * 1024 * 1024;
 // Excel opens at most this many columns. If attribute names are data, the number of cells is quadratic.
 const COLUMNS_MAX = 16_384;
 const CELLS_MAX = 20_000_000;
-const FORMULA_START = /^[=+\-@\t\r]/;
+// The typed cells of services/imports/csv_cells.py.
+const MARK = " (trizone)";
+const SPECIAL_START = /^([=+\-@'{\s\x85]|[^ -\uffff]|$)/;
+const OTHER_TYPE = /^(-?\d+(\.\d+)?([eE][+-]?\d+)?|true|false|TRUE|FALSE|null|Total)$/;
+const FORMATTED = /^(?=.*[0-9\uff10-\uff19])[0-9\uff10-\uff19\uff0e.,()$€£¥%+\-\u2212/: \xa0\u202f]+$/;
 // Excel reads a file as UTF-8 only if it starts with this mark.
 const BYTE_ORDER_MARK = "\ufeff";
 
@@ -24,22 +28,24 @@ export function csvLines(items, keys) {
     );
   }
   const rows = items.map((item) => csvLine(columns.map((name) => csvField(attributeOf(item, name)))));
-  return [BYTE_ORDER_MARK, csvLine(columns.map(asText)), ...rows];
+  const header = columns.map((name, index) => csvField({ S: name }) + (index ? "" : MARK));
+  return [BYTE_ORDER_MARK, csvLine(header), ...rows];
 }
-
-const asText = (text) => (FORMULA_START.test(text) ? `'${text}` : text);
 
 function csvField(value) {
   if (value === undefined) return "";
   const [[type, inner]] = Object.entries(value);
-  if (type === "S" || type === "B") return asText(inner);
+  if (type === "S" && !inner.includes("\0") && !inner.endsWith(MARK)) {
+    return SPECIAL_START.test(inner) || OTHER_TYPE.test(inner) || FORMATTED.test(inner) ? `'${inner}` : inner;
+  }
   if (type === "N") return inner;
-  return type === "NULL" ? "" : JSON.stringify(type === "BOOL" ? inner : value);
+  return type === "NULL" ? "null" : JSON.stringify(type === "BOOL" ? inner : value);
 }
 
 function csvLine(fields) {
   // A spreadsheet may also split at semicolons and tabs, and the text after one could be a formula.
-  const line = fields.map((text) => (/[",;\t\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text)).join(",");
+  const quoted = (text) => (/[",;\t\r\n]| $/.test(text) ? `"${text.replaceAll('"', '""')}"` : text);
+  const line = fields.map(quoted).join(",");
   // CSV readers skip an empty line, so write an empty quoted field instead.
   return `${line || '""'}\r\n`;
 }
