@@ -117,7 +117,6 @@ kinesis:
   # endpoint: http://127.0.0.1:4567 # server that receives the records of Kinesis streaming destinations
   # access_key_id: local
   # secret_access_key: local
-  # record_bytes_max: 1048576       # larger records are skipped
 
 archive:
   # url: backups                    # a directory or s3://bucket/prefix (default: archive in the data directory)

@@ -128,7 +128,6 @@ REMARKS: Mapping[str, str] = MappingProxyType(
         "`ENABLE_FAILED`.",
         "kinesis.access_key_id": "Access key ID for signing Kinesis requests. No other source of credentials is used.",
         "kinesis.secret_access_key": "Secret key for `access_key_id`.",
-        "kinesis.record_bytes_max": "Maximum record size that the Kinesis stream accepts. Larger records are skipped.",
         "archive.url": "A directory (relative to this file) or `s3://bucket/prefix` that all routers share. If empty, "
         "`archive` in the data directory.",
         "archive.ship_interval_ms": "Interval at which the changes of a table with point-in-time recovery are written "

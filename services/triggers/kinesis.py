@@ -6,6 +6,7 @@ Invariant: requests are signed with the credentials in the settings. No other cr
 from __future__ import annotations
 
 import asyncio
+import re
 from base64 import b64encode
 from hashlib import blake2b
 from typing import Final
@@ -31,6 +32,9 @@ from services.triggers.status import TriggerStatus
 
 # The limits of PutRecords.
 POLICY: Final = DeliveryPolicy(batch_size=500, batch_bytes=5_000_000)
+# 1 MiB in base64. Every stream accepts that size, so a validation error for a smaller entry is not about the record.
+_SMALL_ENTRY_BYTES: Final = (4 << 20) // 3
+_INVALID: Final = re.compile("ValidationException|InvalidArgumentException")
 _HEADERS: Final = {"Content-Type": "application/x-amz-json-1.1", "X-Amz-Target": "Kinesis_20131202.PutRecords"}
 
 
@@ -59,6 +63,10 @@ async def run(context: Context, lease: Lease) -> None:
     await StreamConsumer(Delivery(context, lease, POLICY, _Kinesis(context, lease, status), status)).run()
 
 
+def _is_too_large(entries: list[Record], error: str) -> bool:
+    return bool(_INVALID.search(error)) and any(len(entry.body) > _SMALL_ENTRY_BYTES for entry in entries)
+
+
 class _Kinesis:
     def __init__(self, context: Context, lease: Lease, status: TriggerStatus) -> None:
         self._copy = context.copy
@@ -77,7 +85,7 @@ class _Kinesis:
             self._job.progress[PRECISION] = entry[PRECISION]
         return str(self._job.progress.get(PRECISION, "MILLISECOND"))
 
-    def encode(self, record: Json) -> bytes | None:
+    def encode(self, record: Json) -> bytes:
         change, precision = record["dynamodb"], self._precision()
         del change["SequenceNumber"], change["StreamViewType"], record["eventVersion"]
         at_ms = round(change["ApproximateCreationDateTime"] * 1000)
@@ -93,12 +101,7 @@ class _Kinesis:
         key = blake2b(orjson.dumps(change["Keys"]), digest_size=16).hexdigest()
         for name in ("Keys", "NewImage", "OldImage"):
             encode_binaries_again(change.get(name, {}).values())
-        data = orjson.dumps(record)
-        if len(data) + len(key) > self._settings.record_bytes_max:
-            self._status.error(f"a record of {len(data)} bytes exceeds kinesis.record_bytes_max and was skipped")
-            self._status.fields["discarded"] += 1
-            return None
-        return orjson.dumps({"PartitionKey": key, "Data": b64encode(data).decode()})
+        return orjson.dumps({"PartitionKey": key, "Data": b64encode(orjson.dumps(record)).decode()})
 
     async def send(self, batch: list[Record]) -> DeliveryFailure | None:
         return await self._sender.send(batch)
@@ -111,11 +114,28 @@ class _Kinesis:
             response = await self._endpoint.post(body, await asyncio.to_thread(self._signed_headers, body))
         except OSError as error:
             return DeliveryFailure(str(error))
+        if response.status == 413 or (response.status == 400 and _is_too_large(entries, str(response))):
+            # The error does not reliably say which entry is meant, so narrow it down. The sender submits the rest next.
+            half = len(entries) // 2
+            return await self._put_records(entries[:half]) if half else [self._skip(entries[0], str(response))]
         try:
             codes = [str(one.get("ErrorCode") or "") for one in orjson.loads(response.body)["Records"]]
         except ValueError, KeyError, TypeError, AttributeError:
             codes = []
-        return codes if response.status == 200 and len(codes) == len(entries) else DeliveryFailure(str(response))
+        if response.status != 200 or len(codes) != len(entries):
+            return DeliveryFailure(str(response))
+        return [
+            self._skip(entry, code) if _is_too_large([entry], code) else code
+            for entry, code in zip(entries, codes, strict=True)
+        ]
+
+    def _skip(self, entry: Record, refusal: str) -> str:
+        """Report an entry as discarded, and return the code that keeps it from being sent again."""
+        self._status.error(f"Kinesis refused an entry of {len(entry.body)} bytes, so it was skipped: {refusal}")
+        # The consumer counts every record of a finished batch as delivered.
+        self._status.fields["delivered"] -= 1
+        self._status.fields["discarded"] += 1
+        return ""
 
     async def report(self, discarded: Discarded) -> None:
         self._sender.forget(discarded.records)

@@ -19,7 +19,8 @@ from services.triggers.batches import DeliveryFailure, Record
 # also require resending the item's later entries, and Kinesis would receive them twice.
 CAUTION_S: Final = 10.0
 
-# Sends one PutRecords request. Returns an error code for each entry, which is empty if the entry was accepted.
+# Sends one PutRecords request. Returns an error code for each entry, which is empty if the entry is finished.
+# It may send only the first entries, and then returns fewer codes.
 PutRecords = Callable[[list[Record]], Awaitable[list[str] | DeliveryFailure]]
 
 
@@ -66,7 +67,7 @@ class EntrySender:
         if isinstance(codes, DeliveryFailure):
             return codes
         refused: dict[bytes, str] = {}
-        for record, code in zip(entries, codes, strict=True):
+        for record, code in zip(entries, codes, strict=False):
             if code:
                 refused.setdefault(record.key, code)
             elif record.key not in refused:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import random
 import threading
+from base64 import b64decode
 from collections import defaultdict
 from http.client import HTTPMessage
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -136,14 +138,67 @@ def test_binary_values_are_base64_encoded_twice_in_kinesis_records() -> None:
     assert changed == item("RWdJSWV3PT0=")
 
 
-@pytest.mark.unit
-@pytest.mark.parametrize(("limit", "discarded"), [({}, 1), ({"record_bytes_max": 2 << 20}, 0)])
-def test_the_size_limit_of_kinesis_records_can_be_raised(limit, discarded) -> None:
-    job = Job("kinesis", "k", {"StreamArn": "changes", "EventSourceArn": "table/Orders/stream/1", "TableId": 1})
-    settings, clock = SimpleNamespace(kinesis=KinesisSettings(endpoint="http://127.0.0.1:1", **limit)), ManualClock()
+def deliver_to_kinesis(respond) -> tuple[DeliveryFailure | None, dict]:
+    """Send seven changes of one item, of which 2 and 5 exceed 1 MiB. `respond` gets the records' sizes by number."""
+    job = Job("kinesis", "k", {"StreamArn": "a:b:c:d:e:f/g", "EventSourceArn": "table/Orders/stream/1", "TableId": 1})
+    settings, clock = SimpleNamespace(kinesis=KinesisSettings(endpoint="http://127.0.0.1:1")), ManualClock()
     context = SimpleNamespace(copy=SimpleNamespace(tables=SimpleNamespace(by_id={})), settings=settings, clock=clock)
-    change = {name: {"blob": {"B": "A" * 400_000}} for name in ("NewImage", "OldImage")}
-    change |= {"Keys": {}, "SequenceNumber": "1", "StreamViewType": "", "ApproximateCreationDateTime": 1}
-    receiver = _Kinesis(context, SimpleNamespace(job=job), status := TriggerStatus(job, clock))
-    is_left_out = receiver.encode({"dynamodb": change, "eventVersion": "1.1"}) is None
-    assert is_left_out == status.fields["discarded"] == discarded
+    receiver = _Kinesis(context, SimpleNamespace(job=job, check=lambda: None), status := TriggerStatus(job, clock))
+
+    async def post(body, _headers):
+        records = [b64decode(entry["Data"]) for entry in json.loads(body)["Records"]]
+        code, response = respond({json.loads(record)["eventID"]: len(record) for record in records})
+        return Response(code, HTTPMessage(), json.dumps(response).encode())
+
+    def record(number):
+        change = {
+            name: {"blob": {"B": "A" * (400_000 if number in (2, 5) else 4)}} for name in ("NewImage", "OldImage")
+        }
+        change |= {"Keys": {}, "SequenceNumber": "1", "StreamViewType": "", "ApproximateCreationDateTime": 1}
+        return Record(number, receiver.encode({"dynamodb": change, "eventVersion": "1.1", "eventID": number}), 0)
+
+    receiver._endpoint = SimpleNamespace(post=post)
+    failure = asyncio.run(receiver.send([record(number) for number in range(7)]))
+    status.finished(None, delivered=failure.taken if failure else 7)
+    return failure, status.fields
+
+
+@pytest.mark.unit
+@pytest.mark.parametrize(
+    ("status", "error", "expected"),
+    [
+        (200, "", [0, 1, 2, 3, 4, 5, 6]),
+        (200, "InvalidArgumentException", [0, 1, 3, 4, 6]),
+        (400, "ValidationException", [0, 1, 3, 4, 6]),
+        (400, "InvalidArgumentException", [0, 1, 3, 4, 6]),
+        (413, "", [0, 1, 3, 4, 6]),
+    ],
+)
+def test_large_kinesis_record_is_skipped_only_if_the_destination_refuses_it(status, error, expected) -> None:
+    received = []
+
+    def respond(sizes):
+        if status != 200 and max(sizes.values()) > 1 << 20:
+            return status, {"__type": error}
+        codes = {number: error if size > 1 << 20 else "" for number, size in sizes.items()}
+        received.extend(number for number, code in codes.items() if not code)
+        return 200, {"Records": [{"ErrorCode": code} for code in codes.values()]}
+
+    failure, fields = deliver_to_kinesis(respond)
+    assert (failure, received) == (None, expected)
+    assert (fields["delivered"], fields["discarded"]) == (len(expected), 7 - len(expected))
+
+
+@pytest.mark.unit
+@pytest.mark.parametrize(
+    "error", ["ValidationException", "ResourceNotFoundException", "ProvisionedThroughputExceededException"]
+)
+def test_kinesis_error_that_is_not_about_a_record_skips_nothing(error) -> None:
+    failure, fields = deliver_to_kinesis(lambda _: (400, {"__type": error}))
+    assert error in failure.reason
+    assert (failure.taken, fields["discarded"]) == (0, 0)
+
+
+@pytest.mark.unit
+def test_stored_settings_with_the_removed_kinesis_size_limit_are_accepted() -> None:
+    assert KinesisSettings.model_validate({"record_bytes_max": 1 << 20}) == KinesisSettings()

@@ -121,7 +121,7 @@ def test_defaults_are_the_documented_ones() -> None:
         },
         "functions": (),
         "failure_destinations": (),
-        "kinesis": {"endpoint": "", "record_bytes_max": 1 << 20} | local_key,
+        "kinesis": {"endpoint": ""} | local_key,
         "archive": ArchiveSettings().model_dump(),
         "s3": S3Settings().model_dump(),
         "regions": RegionSettings().model_dump(),
