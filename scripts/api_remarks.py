@@ -62,12 +62,12 @@ REMARKS: Final[Mapping[str, str]] = {
     "PutResourcePolicy": "The policy is enforced only on a cluster with an access file.",
     "EnableKinesisStreamingDestination": "Requires `kinesis.endpoint`. Does not check that the stream exists.",
     "ExportTableToPointInTime": (
-        "A bucket that is a local directory is not encrypted and has no owner. `S3Prefix` is limited to 948 bytes, "
+        "A bucket that is a local directory cannot be encrypted and has no owner. `S3Prefix` is limited to 948 bytes, "
         "`ClientToken` to 1,024 bytes and `FilterSpecification` to 64 KiB."
     ),
     "ImportTable": "A bucket that is a local directory has no owner. The request is limited to 128 KiB.",
     "StartBulkPutItems": (
-        "Output to a local directory is not encrypted. Global tables are not supported. The request is limited to "
+        "Output to a local directory cannot be encrypted. Global tables are not supported. The request is limited to "
         "128 KiB, and the output's `S3KeyPrefix` to 900 bytes."
     ),
 }

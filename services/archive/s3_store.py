@@ -114,6 +114,8 @@ class S3Store:
             response = self._server.client().put_object(**request, Body=data, ContentMD5=digest)
         if _is_web_page(response) or "ETag" not in response:
             raise self._not_s3()
+        if self._encryption and "ServerSideEncryption" not in response:
+            raise StoreRefused("NotImplemented", f"the server of {self} ignored S3SseAlgorithm and did not encrypt")
 
     def get(self, name: str) -> bytes:
         with self.open(name) as stream:

@@ -15,6 +15,10 @@ if TYPE_CHECKING:
 
 NAME_BYTES_MAX: Final = 1024
 _READ_BYTES: Final = 64 * 1024
+# In Kubernetes, the default directories are mounted read-only until the routers share a volume.
+READ_ONLY_ADVICE: Final = (
+    "With Helm, set archive.volume.enabled or archive.s3.url. With Kustomize, add the component `objects`"
+)
 
 
 class StoreUnavailable(Exception):
@@ -51,7 +55,7 @@ class ObjectInfo(NamedTuple):
 
 
 class BucketOptions(NamedTuple):
-    """The bucket options of a request. They are sent to an S3 server, and ignored by a directory store."""
+    """The bucket options of a request. They are sent to an S3 server. A directory has no owner and cannot encrypt."""
 
     owner: str = ""
     # The server-side encryption algorithm as S3 names it: AES256 or aws:kms.
@@ -60,6 +64,10 @@ class BucketOptions(NamedTuple):
 
 
 NO_OPTIONS: Final = BucketOptions()
+DIRECTORY_CANNOT_ENCRYPT: Final = (
+    "S3SseAlgorithm and S3SseKmsKeyId cannot be used, because this cluster's buckets are directories, whose files are "
+    "not encrypted. Omit them, or set s3.endpoint to an S3 server"
+)
 
 
 class ObjectStore(Protocol):
@@ -83,6 +91,9 @@ class ObjectStore(Protocol):
 
 class Stores(Protocol):
     """The archive and the buckets of one cluster."""
+
+    # False if `archive.url` is not set and the default directory is mounted read-only.
+    has_archive: bool
 
     @property
     def archive(self) -> ObjectStore:

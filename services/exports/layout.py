@@ -76,8 +76,8 @@ class Layout:
             **times,
             "s3Bucket": description["S3Bucket"],
             "s3Prefix": description.get("S3Prefix"),
-            # DynamoDB reports AES256 if the request specified no algorithm.
-            "s3SseAlgorithm": sse_algorithm(description) or "AES256",
+            # DynamoDB's default is AES256, but a directory or another S3 server may not encrypt by default.
+            "s3SseAlgorithm": sse_algorithm(description) or None,
             "s3SseKmsKeyId": description.get("S3SseKmsKeyId"),
             "manifestFilesS3Key": self._list,
             "billedSizeBytes": outcome["BilledSizeBytes"],

@@ -7,13 +7,13 @@ from typing import Final
 from dynamo.arns import own_account
 from dynamo.errors import validation
 from runtime.json_type import Json
-from services.archive.stores import BucketOptions
+from services.archive.stores import DIRECTORY_CANNOT_ENCRYPT, BucketOptions
 from wire.levels import BUCKET_OPTIONS_LEVEL, needs_finished_upgrade
 
 _S3_ALGORITHMS: Final = {"": "", "AES256": "AES256", "KMS": "aws:kms"}
 
 
-def check_bucket(bucket: Json, level: int) -> None:
+def check_bucket(bucket: Json, level: int, *, is_directory: bool) -> None:
     """Validate the part of a request that names a bucket. Raises ValidationException."""
     if level < BUCKET_OPTIONS_LEVEL and any(bucket_options(bucket)):
         # An older worker would ignore these options.
@@ -24,6 +24,8 @@ def check_bucket(bucket: Json, level: int) -> None:
         # These values are sent in HTTP headers.
         if not all("!" <= character <= "~" for character in bucket.get(name, "")):
             raise validation(f"{name} must consist of ASCII characters without spaces")
+    if is_directory and sse_algorithm(bucket):
+        raise validation(DIRECTORY_CANNOT_ENCRYPT)
 
 
 def sse_algorithm(bucket: Json) -> str:

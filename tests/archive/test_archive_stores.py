@@ -241,6 +241,16 @@ def test_bucket_owner_and_encryption_options_are_sent_as_headers(tmp_path: Path,
         assert {sent[method]["x-amz-expected-bucket-owner"] for method in ("PUT", "GET")} == {"123456789012"}
 
 
+def test_bucket_that_does_not_encrypt_refuses_encryption(tmp_path: Path, s3: LocalS3) -> None:
+    options = BucketOptions(encryption="AES256")
+    with pytest.raises(StoreRefused, match="directories"):
+        stores_with(tmp_path).bucket("bucket", options, create=True)
+    bucket = stores_with(tmp_path, s3=s3.settings).bucket("bucket", options)
+    s3.forced_response = Response(200, headers=(("ETag", '"1"'),))
+    with pytest.raises(StoreRefused, match="did not encrypt"):
+        bucket.put("a", b"x")
+
+
 def test_s3_store_uses_the_aws_credential_chain_when_configured_to(
     s3: LocalS3, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -22,6 +22,8 @@ pytestmark = pytest.mark.unit
     ],
 )
 def test_s3_owner_and_sse_options_are_refused_until_the_cluster_is_upgraded(members, options) -> None:
-    check_bucket(members, BUCKET_OPTIONS_LEVEL)
+    check_bucket(members, BUCKET_OPTIONS_LEVEL, is_directory=False)
     assert bucket_options(members) == options
-    assert "trizone upgrade finish" in refusal(check_bucket, members, BUCKET_OPTIONS_LEVEL - 1).message
+    assert (
+        "trizone upgrade finish" in refusal(check_bucket, members, BUCKET_OPTIONS_LEVEL - 1, is_directory=False).message
+    )

@@ -202,16 +202,16 @@ def test_invalid_export_request_is_rejected_with_the_cause(table: Table, members
 
 @pytest.mark.parametrize(
     "members",
-    [{"S3SseAlgorithm": "AES256"}, {"S3SseAlgorithm": "KMS", "S3SseKmsKeyId": "key", "S3BucketOwner": "123456789012"}],
+    [{"S3SseAlgorithm": "AES256"}, {"S3SseAlgorithm": "KMS"}, {"S3SseKmsKeyId": "key"}],
 )
-def test_local_export_accepts_sse_options_but_is_not_encrypted(table: Table, members: Json) -> None:
-    arn = table.start_export(**members)
-    assert len(table.read(arn)) == 3
-    description = table.wait_for_export(arn)
+def test_export_to_a_directory_is_refused_if_it_asks_for_encryption(table: Table, members: Json) -> None:
+    assert re.search("ValidationException.*not encrypted", str(refusal(table.start_export, **members)))
+
+
+def test_export_to_a_directory_is_not_described_as_encrypted(table: Table) -> None:
+    description = table.wait_for_export(table.start_export(S3BucketOwner="123456789012"))
     summary = json.loads((table.bucket / description["ExportManifest"]).read_bytes())
-    assert members.items() <= description.items()
-    assert summary["s3SseAlgorithm"] == members["S3SseAlgorithm"]
-    assert summary["s3SseKmsKeyId"] == members.get("S3SseKmsKeyId")
+    assert (description.get("S3SseAlgorithm"), summary["s3SseAlgorithm"]) == (None, None)
 
 
 def test_export_fails_if_its_prefix_points_outside_the_bucket(table: Table) -> None:

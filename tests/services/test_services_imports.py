@@ -175,12 +175,19 @@ def test_import_that_fails_entirely_leaves_no_table(user: User) -> None:
     assert [row["ImportArn"] for page in (first, second) for row in page["ImportSummaryList"]][:3] == arns[::-1]
 
 
+def test_import_table_refuses_the_typed_csv_of_trizone_export(user: User) -> None:
+    user.files.put("typed/1.csv", b"pk (trizone),v\r\n'+1,a\r\n")
+    job = user.wait(user.start_import("typed"))
+    assert (job["ImportStatus"], job["ImportedItemCount"]) == ("FAILED", 0)
+    assert "only `trizone import` reads" in job["FailureMessage"]
+
+
 def test_an_empty_bucket_gives_an_empty_table(user: User) -> None:
     (user.cluster.data / "buckets" / "empty").mkdir()
     source = {"S3Bucket": "empty", "S3BucketOwner": "123456789012"}
     job = user.wait(user.start_import("empty", S3BucketSource=source))
     assert (counts(job), job["S3BucketSource"], user.items("empty")) == (("COMPLETED", 0, 0, 0), source, [])
-    output = OUTPUT | {"S3SseAlgorithm": "KMS", "S3SseKmsKeyId": "alias/reports", "S3BucketOwner": "123456789012"}
+    output = OUTPUT | {"S3BucketOwner": "123456789012"}
     job = user.wait(user.start_bulk_put("empty", OutputS3Configuration=output))
     assert (counts(job), job["OutputS3Configuration"]) == (("COMPLETED", 0, 0), output)
 
@@ -192,6 +199,7 @@ def test_invalid_import_or_bulk_put_request_gets_a_specific_error_message(user: 
         (user.start_import, "HeaderList", {"InputFormatOptions": {"Csv": {"HeaderList": ["id"]}}}),
         (user.start_import, "InputFormatOptions", {"kind": "ION", "InputFormatOptions": {"Csv": {"Delimiter": ";"}}}),
         (user.start_bulk_put, "S3SseKmsKeyId", {"OutputS3Configuration": OUTPUT | {"S3SseKmsKeyId": "a\nb"}}),
+        (user.start_bulk_put, "not encrypted", {"OutputS3Configuration": OUTPUT | {"S3SseAlgorithm": "KMS"}}),
         (user.start_bulk_put, "OutputType", {"OutputS3Configuration": OUTPUT | {"OutputType": []}}),
         (user.start_bulk_put, "ResourceNotFound", {}),
     ):

@@ -118,7 +118,8 @@ class _Handler(BaseHTTPRequestHandler):
             return _listing(objects.copy(), dict(parse_qsl(query)))
         if self.command == "PUT":
             objects[key] = data
-            return Response(200, headers=(_etag(data),))
+            encryption = [(name, value) for name, value in self.headers.items() if "server-side-encryption" in name]
+            return Response(200, headers=(_etag(data), *encryption))
         if self.command == "DELETE":
             objects.pop(key, None)
             return Response(204)
