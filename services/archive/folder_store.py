@@ -19,6 +19,7 @@ from typing import BinaryIO, Final
 from runtime.files import is_finder_file
 from runtime.system.files import sync_file, sync_folder
 from services.archive.stores import (
+    READ_ONLY_ADVICE,
     BadName,
     ObjectInfo,
     ObjectMissing,
@@ -263,6 +264,8 @@ class FolderStore:
             yield
         except OSError as error:
             reason = f"the directory {self} cannot be used: {error.strerror or error}"
+            if error.errno == errno.EROFS:
+                reason += f". {READ_ONLY_ADVICE}"
             if error.errno in _DENIED:
                 raise StoreRefused("AccessDenied", reason) from error
             raise StoreUnavailable(reason) from error

@@ -37,6 +37,7 @@ async def begin_backup(
     cluster: Cluster, table: TableInfo, name: str, backup_id: str, *, is_archival: bool = False
 ) -> Manifest:
     """Start a backup, unless `backup_id` exists. The table's KMS key must be usable, except with `is_archival`."""
+    cluster.require_archive()
     if not is_archival:
         check_key(table)
     if not table.is_active:

@@ -177,6 +177,7 @@ async def update_continuous_backups(cluster: Cluster, call: Call, request: Json)
         change = TableChange(settings := dict(table.settings))
         before = settings.pop(SETTING, None)
         if is_enabled and before is None:
+            cluster.require_archive()
             settings[SETTING] = {"Id": job.id, "Days": days or DAYS_MAX, "NotBeforeMs": 0}
             change.enable_streams.append(new_recording(cluster, table, job))
         elif is_enabled:

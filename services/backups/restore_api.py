@@ -118,6 +118,7 @@ async def restore_to_point_in_time(cluster: Cluster, call: Call, request: Json) 
         )
     table = find_table(cluster, call, names[0])
     check_key(table)
+    cluster.require_archive()
     window = await window_of(cluster, table)
     time_ms = to_ms(request["RestoreDateTime"]) if "RestoreDateTime" in request else window.latest_ms
     refusal = window.clock_refusal(time_ms)

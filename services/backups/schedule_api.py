@@ -65,6 +65,7 @@ async def change_schedule(cluster: Cluster, region: str, request: Json) -> Json:
 
 
 async def _spec(cluster: Cluster, region: str, wanted: _ScheduleRequest, cron: str) -> Json:
+    cluster.require_archive()
     if cluster.copy.level < BACKUPS_LEVEL:
         raise service_unavailable(needs_finished_upgrade("Backup schedules"))
     if cluster.copy.tables.find(region, wanted.table) is None:

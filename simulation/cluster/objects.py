@@ -30,6 +30,7 @@ class MemoryObjectStore:
     """Implements services.archive.stores.ObjectStore, and also Stores for a cluster that has no buckets."""
 
     def __init__(self, world: World) -> None:
+        self.has_archive = True
         self.unavailable_until_s = 0.0
         self.lossy_until_s = 0.0
         self._world = world

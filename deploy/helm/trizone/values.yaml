@@ -39,7 +39,7 @@ service:
   type: ClusterIP
   annotations: {}
 
-# Where backups, exports and imports are stored. They wait until you enable the volume or set an S3 URL.
+# Where backups, exports and imports are stored. They are refused until you enable the volume or set an S3 URL.
 archive:
   # A ReadWriteMany volume that all zones can mount. `helm uninstall` keeps it.
   volume: {enabled: false, size: 100Gi, className: ""}

@@ -56,6 +56,7 @@ spec:
           volumeMounts:
             {{- include "trizone.mounts" (list $ "router") | nindent 12 }}
             # Read-only without a shared volume, because a backup that is stored in a pod is lost with the pod.
+            # The router then refuses the requests that need an archive.
             {{- range list "archive" "buckets" }}
             - {name: objects, mountPath: /var/lib/trizone/data/{{ . }}, subPath: {{ . }}, readOnly: {{ not $hasVolume -}} }
             {{- end }}
