@@ -104,6 +104,7 @@ class Kind(enum.IntEnum):
     # The leader and a quorum contradict the follower's `committed` entry, so the follower must be rebuilt.
     DIVERGED = 48
     # Nodes measure their links. The `chunk` of a ping is the sender's LatencyReport, and a pong echoes `sent_at`.
+    # A pong's `index` is the Unix time in seconds on its sender's wall clock, or 0 if it does not tell.
     PING = 49
     PONG = 50
 

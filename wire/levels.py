@@ -118,6 +118,7 @@ CLASS_CHANGES_LEVEL = 13
 # A voter can confirm the catalog for the leader of a recovered partition (NodeReportReply.confirmed_terms).
 CONFIRMED_TERMS_LEVEL = 13
 # A node reports Result.packing_bytes at any level, because older routers ignore it.
+# A TTL sweep pings at any level, and a pong has its sender's wall time. An older program's pong confirms no time.
 
 # The level that each CatalogCommand requires. An older catalog replica would ignore an unknown command and diverge.
 # `set_level` requires none, because it is proposed only when every process supports the new level.

@@ -71,7 +71,7 @@ class ChaosFault(Section):
 
     @property
     def is_destructive(self) -> bool:
-        """Whether the fault can cause lasting changes. A clock that is ahead, for example, expires items early."""
+        """Whether the fault can cause lasting changes. A clock that is ahead, for example, advances hybrid time."""
         return self.is_permanent or fault_name(self.fault) in ("damage", "archive-away", "clock", "clock-skew")
 
     @property

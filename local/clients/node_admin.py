@@ -92,7 +92,8 @@ class Operator:
             if unswept != request.partitions:
                 request, deadline_s = pb.SweepRequest(partitions=unswept), SystemClock.monotonic() + self._leader_wait_s
             elif SystemClock.monotonic() >= deadline_s:
-                raise CommandError(f"{failure} partition {unswept[0]} has no stable leader", hint=hint)
+                cause = "has no stable leader, or no other replica tells its leader the time"
+                raise CommandError(f"{failure} partition {unswept[0]} {cause}", hint=hint)
             wait_for_end([], ROUND_PAUSE_S)
 
     def set_index_delay(self, index_delay_ms: int) -> None:

@@ -5,13 +5,14 @@ that the leader evaluates against the latest item, so an item whose TTL was exte
 
 Invariants: an expired item stays visible until it is swept. A sweep blocks the event loop for one slice at a time, and
 has at most EXPIRES_IN_FLIGHT_MAX deletions in flight. It stops within one slice after this node's catalog shows that
-TTL was disabled or uses another attribute.
+TTL was disabled or uses another attribute. An item is deleted only if it has expired by the clocks of a majority of its
+partition's voters, including this node.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 import orjson
@@ -23,6 +24,7 @@ from node.hosting.host import NodeHost
 from node.hosting.replica import Replica
 from node.leader.leadership import Leadership
 from node.storage import keyspace
+from replication.membership import Quorums
 from replication.ports import NotCached
 from runtime.clock import Clock
 from runtime.logs import get_logger
@@ -41,6 +43,9 @@ PAUSE_S = 0.009
 FORCED_PAUSE_S = 0.001
 # The pause after a load was refused, because the disk hangs or is overloaded.
 LOAD_RETRY_S = 0.1
+# A sweep waits this long for other nodes to confirm its time, and then uses the earlier time that they have reached.
+CONFIRM_S = 1.0
+_CONFIRM_POLL_S = 0.01
 
 
 class ExpiringTable(NamedTuple):
@@ -71,6 +76,11 @@ def expiring(table: catalog_pb2.Table | None) -> ExpiringTable | None:
 
 def _is_expiring(table: catalog_pb2.Table) -> bool:
     return expiring(table) is not None
+
+
+def majority_time_s(own_s: int, peers_s: Mapping[str, int], quorums: Quorums) -> int:
+    """Return the latest time that this node and the rest of a quorum have all reached, or 0 if too few are known."""
+    return max((min([own_s, *(peers_s.get(peer, 0) for peer in peers)]) for peers in quorums), default=0)
 
 
 def sweep_slice(
@@ -125,22 +135,26 @@ class ExpirySweeper:
     async def sweep(self, pause_s: float, now_s: int | None = None, only: Sequence[int] = ()) -> data_pb2.SweepReply:
         """Delete the expired items of the partitions that this node leads. A non-empty `only` limits the partitions.
 
-        `now_s` is the time to expire against, by default this node's wall clock. If a sweep is running, this call waits
-        for it and then sweeps again, because rows may have expired after the first sweep passed them.
+        `now_s` is this node's time, by default its wall clock. If a sweep is running, this call waits for it and then
+        sweeps again, because rows may have expired after the first sweep passed them.
         """
         async with self._one_at_a_time:
             began_at = self._clock.monotonic()
-            self._slice_ends_at = began_at + SLICE_S
             deleted = 0
             wanted = set(only or [each.id for each in (self._host.catalog or catalog_pb2.Catalog()).partitions])
             wanted.discard(CATALOG_PARTITION)
             led = self._leaderships(wanted)
             table_ids = sorted(self._host.catalog_records.tables.where(_is_expiring))
+            times_s = await self._confirmed_times(list(led), now_s) if table_ids and led else {}
+            if unconfirmed := sorted(one for one, time_s in times_s.items() if not time_s):
+                log.warning("expiry_waits_for_other_clocks", partitions=unconfirmed)
+                led = {one: leadership for one, leadership in led.items() if times_s[one]}
+            self._slice_ends_at = self._clock.monotonic() + SLICE_S
             for table in filter(None, map(self._expiring, table_ids)):
                 for group_id in led:
                     # the replica may have left this node in the meantime
                     if partition := self._host.replicas.get(group_id):
-                        deleted += await self._sweep_rows(group_id, partition, table, pause_s, now_s)
+                        deleted += await self._sweep_rows(group_id, partition, table, pause_s, times_s[group_id])
             took_s = self._clock.monotonic() - began_at
             self._host.metrics.swept(took_s, self._clock.wall_ms() / 1000)
             if deleted:
@@ -153,6 +167,18 @@ class ExpirySweeper:
                 deleted=deleted, unswept=sorted(wanted - swept), swept=sorted(swept), children=sorted(children)
             )
 
+    async def _confirmed_times(self, group_ids: list[int], now_s: int | None) -> dict[int, int]:
+        """Ask the peers for their wall clocks, and return each partition's `majority_time_s`."""
+        own_s, watch = now_s or self._clock.wall_ms() // 1000, self._host.latency_watch
+        quorums = {one: self._host.group(one).members.quorums for one in group_ids}
+        watch.clocks_s.clear()
+        watch.ping(asked_at := self._clock.monotonic())
+        while True:
+            times_s = {one: majority_time_s(own_s, watch.clocks_s, quorums[one]) for one in group_ids}
+            if min(times_s.values()) == own_s or self._clock.monotonic() >= asked_at + CONFIRM_S:
+                return times_s
+            await asyncio.sleep(_CONFIRM_POLL_S)
+
     def _leaderships(self, wanted: set[int]) -> dict[int, Leadership]:
         replicas = self._host.replicas.items()
         return {group_id: each.leadership for group_id, each in replicas if group_id in wanted and each.leadership}
@@ -161,7 +187,7 @@ class ExpirySweeper:
         return expiring(self._host.catalog_records.tables.by_id.get(table_id))
 
     async def _sweep_rows(
-        self, group_id: int, partition: Replica, table: ExpiringTable, pause_s: float, as_of_s: int | None
+        self, group_id: int, partition: Replica, table: ExpiringTable, pause_s: float, now_s: int
     ) -> int:
         cursor: bytes | None = keyspace.table_range(table.table_id)[0]
         deleted = 0
@@ -169,7 +195,6 @@ class ExpirySweeper:
             if partition.state.history.refuses(table.table_id):
                 log.warning("expiry_waits_for_room_in_history", partition=group_id, table=table.table_id)
                 break
-            now_s = self._clock.wall_ms() // 1000 if as_of_s is None else as_of_s
             try:
                 expired, cursor = sweep_slice(
                     partition.state.scan_cached, table, cursor, now_s, self._clock.monotonic, self._slice_ends_at

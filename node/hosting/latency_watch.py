@@ -35,10 +35,13 @@ class LatencyWatch:
     def __init__(self, parts: NodeParts, replicas: Replicas, turns: Turns, links: Links) -> None:
         self.latencies = parts.latencies
         self.lag = LoopLag()
+        # By peer, the wall clock in its latest pong, in seconds.
+        self.clocks_s: dict[str, int] = {}
         self._node_id = parts.settings.node_id
         self._interval_s = _HEARTBEATS_PER_PING * parts.settings.replication.heartbeat_s
         self._is_durable = parts.settings.durable
         self._monotonic = parts.clock.monotonic
+        self._wall_ms = parts.clock.wall_ms
         self._reads = parts.disk_reads.watch
         self._replicas = replicas
         self._turns = turns
@@ -78,11 +81,19 @@ class LatencyWatch:
     def arrived(self, sender: str, message: Message) -> None:
         """Handle a PING or a PONG."""
         if message.kind is Kind.PING:
-            self._links.send(sender, ALL_GROUPS, Message(Kind.PONG, 0, sent_at=message.sent_at))
+            pong = Message(Kind.PONG, 0, self._wall_ms() // 1000, sent_at=message.sent_at)
+            self._links.send(sender, ALL_GROUPS, pong)
             self.latencies.reports[sender] = LatencyReport.FromString(message.chunk)
             self._reported_at[sender] = self._monotonic()
         elif sender in self._turns.manager.connected_peers:
             self.latencies.links.setdefault(sender, Latency()).completed(self._monotonic() - message.sent_at)
+            self.clocks_s[sender] = message.index
+
+    def ping(self, now: float) -> None:
+        report = self.latencies.reports.get(self._node_id, LatencyReport())
+        ping = Message(Kind.PING, 0, sent_at=now, chunk=report.SerializeToString(deterministic=True))
+        for peer in self._turns.manager.connected_peers:
+            self._links.send(peer, ALL_GROUPS, ping)
 
     def forget(self, peer: str) -> None:
         self.latencies.links.pop(peer, None)
@@ -96,9 +107,7 @@ class LatencyWatch:
             return
         self._next_ping_at = now + self._interval_s
         report = self._sample(now)
-        ping = Message(Kind.PING, 0, sent_at=now, chunk=report.SerializeToString(deterministic=True))
-        for peer in self._turns.manager.connected_peers:
-            self._links.send(peer, ALL_GROUPS, ping)
+        self.ping(now)
         self.lag.next_interval()
         commit_s = self._compare(now)
         is_other_slow = any(one.is_slow_leader for one in self.latencies.reports.values() if one is not report)

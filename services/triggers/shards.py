@@ -15,9 +15,10 @@ from typing import Final, Protocol
 import orjson
 
 from dynamo.errors import DynamoError
-from dynamo.streams.iterators import ShardIterator, encode_iterator
+from dynamo.streams.iterators import ShardIterator, decode_iterator, encode_iterator
 from dynamo.streams.names import PLACES
 from runtime.json_type import Json
+from services.jobs.agreed_time import closed_time_ms
 from services.jobs.context import Context
 from services.jobs.leases import Lease
 from services.jobs.waiting import take_signal
@@ -32,8 +33,8 @@ POLL_S: Final = 0.05
 # A shard that has had no record for QUIET_S is polled at Lambda's own rate, so that idle triggers cost little.
 QUIET_POLL_S: Final = 0.25
 QUIET_S: Final = 10.0
-# A write is timestamped before it commits, so a window stays open this long after its end for writes in flight.
-WINDOW_GRACE_MS: Final = 2000
+# Asking a partition for its time costs a log entry, so a shard asks at most this often.
+ASK_TIME_S_MIN: Final = 1.0
 # A page below this size cannot be full, even if it has the smallest possible records.
 SHORT_PAGE_BYTES: Final = 2000
 # Yield to the event loop this often. Filtering a page of large items can take seconds, and leases must be renewed.
@@ -78,6 +79,8 @@ class ShardConsumer:
         self.horizon = 0
         self._delivery = delivery
         self._shard_id = shard_id
+        _, shard_ms, partition = shard_id.split("-")
+        self._shard_ms, self._partition = int(shard_ms), int(partition, 16)
         self._clock = delivery.context.clock
         self._lease = delivery.lease
         self._status = delivery.status
@@ -89,6 +92,7 @@ class ShardConsumer:
         self._window = ShardWindow(delivery.windows, shard_id) if delivery.windows else None
         # All records that were written before this time have been read.
         self._read_until_ms = 0
+        self._ask_time_at_s = 0.0
 
     @property
     def lag_ms(self) -> int:
@@ -135,14 +139,13 @@ class ShardConsumer:
 
     def _iterator(self, *, skips_trimmed: bool) -> str:
         """Build a new iterator for each read, so that it cannot expire while a function blocks the shard."""
-        _, shard_ms, partition = self._shard_id.split("-")
         position, place = divmod(self._unread, PLACES)
         arn = self._lease.job.spec["EventSourceArn"]
-        iterator = ShardIterator(arn, int(partition, 16), int(shard_ms), position, place, skips_trimmed)
+        iterator = ShardIterator(arn, self._partition, self._shard_ms, position, place, skips_trimmed)
         return encode_iterator(iterator, self._clock.wall_ms())
 
     async def _read(self) -> None:
-        client, skips_trimmed = self._delivery.context.client, False
+        client, skips_trimmed, is_within_row = self._delivery.context.client, False, False
         quiet_from_s = self._clock.monotonic() + QUIET_S
         while not self._is_read:
             while self._is_full():
@@ -164,9 +167,10 @@ class ShardConsumer:
             self._is_read = "NextShardIterator" not in page
             if page["Records"] or self._is_read:
                 skips_trimmed, quiet_from_s = False, self._clock.monotonic() + QUIET_S
+                is_within_row = not self._is_read and decode_iterator(page["NextShardIterator"], 0).place > 0
                 self._move_checkpoint()
                 self.wake()
-            elif self._delivery.policy.tumbling_ms:
+            elif self._delivery.policy.tumbling_ms and not is_within_row:
                 await self._notice_end_of_window()
             # Pause after short pages too, because reading a trickle record by record would take CPU from writers.
             if sum(record["dynamodb"]["SizeBytes"] for record in page["Records"]) < SHORT_PAGE_BYTES:
@@ -179,18 +183,21 @@ class ShardConsumer:
     async def _notice_end_of_window(self) -> None:
         """Ask the shard's leader whether all records of the tumbling window have been read.
 
-        An empty page does not prove that, because the replica may lag or the stream may be delayed.
+        An empty page does not prove that, because the replica may lag or the stream may be delayed. Neither does any
+        wall clock, because a write is timestamped by its leader, and may commit much later.
         """
-        until_ms = self._clock.wall_ms() - WINDOW_GRACE_MS
         is_waiting = self._has_open_window() or self._lanes[0].records
-        if not is_waiting or until_ms < self._window_end_ms(self._read_until_ms):
+        if not is_waiting or self._clock.monotonic() < self._ask_time_at_s:
             return
-        client, arn = self._delivery.context.client, self._lease.job.spec["EventSourceArn"]
+        self._ask_time_at_s = self._clock.monotonic() + ASK_TIME_S_MIN
+        context, arn = self._delivery.context, self._lease.job.spec["EventSourceArn"]
         with suppress(DynamoError):
-            following = await client.next_sequence_number(arn, self._shard_id, self._clock.wall_ms())
-            # The reader has reached the leader's last row, and the empty page shows that it has finished that row.
+            until_ms = await closed_time_ms(context.cluster, self._partition)
+            ends_at_s = self._clock.monotonic() + (self._window_end_ms(until_ms) - until_ms) / 1000
+            following = await context.client.next_sequence_number(arn, self._shard_id, self._clock.wall_ms())
+            # The reader has reached the leader's last row, and no page has ended within that row.
             if max(self._unread, self.horizon) > following - PLACES:
-                self._read_until_ms = until_ms
+                self._read_until_ms, self._ask_time_at_s = until_ms, max(self._ask_time_at_s, ends_at_s)
                 self.wake()
 
     async def _take(self, records: list[Json]) -> None:

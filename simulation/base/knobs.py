@@ -400,7 +400,7 @@ def with_expiry(drawn: Knobs, randomness: random.Random) -> Knobs:
     """Adapt `drawn` to the checks of time to live and triggers, which need every record of a stream."""
     return replace(
         drawn,
-        # A clock that jumps by hours would expire items early and trim streams.
+        # Several clocks that jump by hours would expire items early and trim streams.
         faults=tuple(fault for fault in drawn.faults if fault is not Fault.CLOCK_JUMP),
         streams=StreamSettings(shard_ms=drawn.streams.shard_ms),
         ttl_sweep_interval_ms=randomness.choice((1000, 4000)),

@@ -16,7 +16,7 @@ from typing import NamedTuple
 import orjson
 
 from dynamo.streams.names import sequence_number
-from node.background.expiry import expiring, sweep_slice
+from node.background.expiry import expiring, majority_time_s, sweep_slice
 from node.background.leaders import RETRY_S, SETTLED_S, has_backlog
 from node.background.lifecycle import BEING_BUILT, REPORT_TIMEOUT_S, is_unsettled
 from node.background.move_steps import preferred_leader
@@ -227,10 +227,12 @@ def _transactions(view: ClusterSnapshot) -> Samples:
 
 
 def _expiries(view: ClusterSnapshot) -> Samples:
+    clocks_s = {node: one.clock.wall_ms() // 1000 for node, one in view.cluster.machines.items() if one.process}
     for table in filter(None, map(expiring, view.catalog.tables)):
         for group_id, state in view.states.items():
             # Reading the clock would change it. It ignores a forward jump until the jump has lasted.
-            now_s = copy(view.leaders[group_id].expiry_clock).wall_ms() // 1000
+            own_s = copy(view.leaders[group_id].expiry_clock).wall_ms() // 1000
+            now_s = majority_time_s(own_s, clocks_s, view.group(group_id).members.quorums)
             start = keyspace.table_range(table.table_id)[0]
             if expired := sweep_slice(state.scan, table, start, now_s, lambda: 0.0, math.inf).expired:
                 # The status warns while a partition has no space for stream records.

@@ -92,7 +92,8 @@ def test_ttl_sweep_also_covers_partitions_created_by_a_concurrent_split() -> Non
 
 def test_ttl_sweep_fails_if_a_partition_stays_leaderless() -> None:
     with operator_of(lambda *_: data_pb2.SweepReply(unswept=[4]), wait_s=0.1, path=ADMIN_SWEEP) as operator:
-        assert refusal(operator.sweep) == (EXIT_FAILED, "0 expired items deleted, but partition 4 has no stable leader")
+        cause = "has no stable leader, or no other replica tells its leader the time"
+        assert refusal(operator.sweep) == (EXIT_FAILED, f"0 expired items deleted, but partition 4 {cause}")
 
 
 def test_partition_move_is_retried_until_a_leader_accepts_it() -> None:

@@ -12,6 +12,7 @@ from jumping_clock import run_jumping
 from dynamo.expiry import expiry_mark
 from dynamo.records import encode_record
 from node.background.expiry import (
+    CONFIRM_S,
     EXPIRES_IN_FLIGHT_MAX,
     PAUSE_S,
     SLICE_S,
@@ -162,13 +163,16 @@ def run_sweep(
         sweeper = ExpirySweeper(process.host, process.machine.clock, interval_s=60.0)
         task = asyncio.ensure_future(sweeper.sweep(0.0, only=only))
         await asyncio.sleep(0)
+        # The peers tell their time, which the sweep notices when it next looks.
+        cluster.run(0.01)
+        await asyncio.sleep(CONFIRM_S / 10)
         meanwhile()
         while not task.done():
             cluster.run(0.01)
-            await asyncio.sleep(0)
+            await asyncio.sleep(0.01)
         return task.result()
 
-    return asyncio.run(sweep_while_cluster_runs())
+    return run_jumping(sweep_while_cluster_runs())
 
 
 def items_left(process: Process) -> int:
@@ -228,6 +232,27 @@ def test_ttl_sweep_keeps_deleting_until_the_node_learns_that_ttl_is_disabled(clu
     assert run_sweep(cluster, leader).deleted == 0
 
 
+def test_requested_sweep_follows_all_clocks_at_once_but_not_the_leaders_alone(cluster: QuietCluster) -> None:
+    leader = cluster.leader(1)
+    others = [machine for machine in cluster.machines.values() if machine is not leader.machine]
+    for machine in others:
+        machine.clock.jump(-7_200_000)
+    assert run_sweep(cluster, leader).deleted == 0
+    for machine in others:
+        machine.clock.jump(7_200_000)
+    assert run_sweep(cluster, leader).deleted == EXPIRED_ITEMS
+
+
+def test_sweep_reports_a_partition_as_unfinished_if_no_peer_tells_the_time(
+    monkeypatch: pytest.MonkeyPatch, cluster: QuietCluster
+) -> None:
+    leader = cluster.leader(1)
+    for process in map(cluster.process, cluster.machines):
+        # An older program leaves the field at 0.
+        monkeypatch.setattr(process.host.latency_watch, "_wall_ms", lambda: 0)
+    assert run_sweep(cluster, leader, only=[1]) == data_pb2.SweepReply(unswept=[1])
+
+
 def test_forward_clock_jump_does_not_expire_items_early(cluster: QuietCluster) -> None:
     leader, clock = cluster.leader(1), SkewedClock(ManualClock(wall_start_ms=(NOW_S - 7200) * 1000))
     sweeper = ExpirySweeper(leader.host, clock, interval_s=60.0)
@@ -270,6 +295,7 @@ def test_ttl_sweep_of_many_empty_tables_does_not_block_the_event_loop(
 
     monkeypatch.setattr(host, "wake", woken.append)
     monkeypatch.setattr("node.background.expiry.asyncio.sleep", pause)
+    monkeypatch.setattr("node.background.expiry.majority_time_s", lambda own_s, *_: own_s)
     assert asyncio.run(ExpirySweeper(host, _BusyClock(), interval_s=60.0).sweep(PAUSE_S)).deleted == 0
     assert woken == []
     assert set(pauses) == {PAUSE_S}
