@@ -196,7 +196,9 @@ def test_a_table_without_local_indexes_has_no_collection_metrics(bench: Any, nam
 
 
 def inner_call(target: str) -> Any:
-    call = SimpleNamespace(body=b"{}", target=target.encode(), metric=3, region="us-east-1", catalog_confirmed=False)
+    call = SimpleNamespace(
+        body=b"{}", target=target.encode(), metric=3, region="us-east-1", client_write=None, catalog_confirmed=False
+    )
     call.host, call.subject = "localhost", Subject()
     call.responses = []
     call.succeed = call.responses.append
