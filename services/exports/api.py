@@ -31,7 +31,7 @@ _DEFAULTS: Final = {"ExportFormat": "DYNAMODB_JSON", "ExportType": "FULL_EXPORT"
 
 
 async def export_table(cluster: Cluster, call: Call, request: Json) -> Json:
-    check_bucket(request, cluster.copy.level)
+    check_bucket(request, cluster.copy.level, is_directory=not cluster.settings.s3.endpoint)
     _check_destination(request)
     _check_type(request)
     region, _ = split_table_name(request["TableArn"], call.region)
@@ -95,6 +95,7 @@ async def _new_job(cluster: Cluster, call: Call, request: Json, claim: TokenClai
     table = find_any(cluster.services, call, request["TableArn"], not_found)
     check_key(table)
     key_range = ExportFilter(request.get("FilterSpecification", {}), table.key_schema).keys
+    cluster.require_archive()
     window = await window_of(cluster, table)
     if PERIOD in request:
         times, source = _period(request[PERIOD], window, cluster.settings.archive.incremental_export_ms_min)
@@ -129,9 +130,10 @@ def _time_ms(given: Json, name: str, default_ms: int) -> int:
 
 
 def _source(window: RecoveryWindow, time_ms: int, since_ms: int | None = None) -> Json:
-    if not window.contains(time_ms) or (since_ms is not None and not window.contains(since_ms)):
+    refusal = window.clock_refusal(time_ms)
+    if not refusal and not (window.contains(time_ms) and (since_ms is None or window.contains(since_ms))):
         raise DynamoError("InvalidExportTimeException", "Export Time is invalid")
-    if refusal := window.refusal(time_ms, since_ms):
+    if refusal := refusal or window.refusal(time_ms, since_ms):
         raise DynamoError("InvalidExportTimeException", f"Invalid export time: {refusal}")
     return window.source(time_ms, since_ms)
 
