@@ -10,15 +10,25 @@ import shutil
 import zlib
 from pathlib import Path
 
+from runtime.files import is_mounted_read_only
 from services.archive.folder_store import DiskUsage, FolderStore
 from services.archive.s3_store import S3Server, S3Store
-from services.archive.stores import NO_OPTIONS, BadName, BucketMissing, BucketOptions, ObjectStore, Stores
+from services.archive.stores import (
+    DIRECTORY_CANNOT_ENCRYPT,
+    NO_OPTIONS,
+    BadName,
+    BucketMissing,
+    BucketOptions,
+    ObjectStore,
+    StoreRefused,
+    Stores,
+)
 from topology.settings.archive import BUCKET_NAME, S3_SCHEME, S3Settings, is_store_url
 from topology.settings.cluster import ClusterSettings
 
 
 def stores_of(settings: ClusterSettings, data_folder: Path, disk_usage: DiskUsage = shutil.disk_usage) -> Stores:
-    """Return the archive and the buckets of a cluster. Does no I/O."""
+    """Return the archive and the buckets of a cluster. Does no I/O outside `data_folder`."""
     return _ClusterStores(settings, data_folder, disk_usage)
 
 
@@ -61,6 +71,7 @@ class _ClusterStores:
         url = settings.archive.url
         seen_file = data_folder / f".archive-{zlib.crc32(url.encode()):08x}" if url else None
         self.archive = _store_at(url or "archive", self._server, data_folder, seen_file, self._disk_usage)
+        self.has_archive = bool(url) or not is_mounted_read_only(data_folder / "archive")
 
     def bucket(self, name: str, options: BucketOptions = NO_OPTIONS, *, create: bool = False) -> ObjectStore:
         if not BUCKET_NAME.fullmatch(name):
@@ -70,6 +81,9 @@ class _ClusterStores:
             if not bucket.exists():
                 raise BucketMissing(f"bucket {name} does not exist at {endpoint}")
             return bucket
+        if options.encryption:
+            # The job was accepted under other settings.
+            raise StoreRefused("NotImplemented", DIRECTORY_CANNOT_ENCRYPT)
         folder = FolderStore(self._buckets_folder / name, disk_usage=self._disk_usage)
         if create:
             folder.create()

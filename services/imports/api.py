@@ -68,8 +68,11 @@ async def list_imports(cluster: Cluster, call: Call, request: Json) -> Json:
 
 def check_request(cluster: Cluster, request: Json, *buckets: Json) -> None:
     """Run the validation that imports and bulk puts share. `buckets` are the request members that name a bucket."""
+    if not (cluster.settings.s3.endpoint or cluster.settings.s3.buckets_folder):
+        # The default directory of the buckets is on the archive's volume.
+        cluster.require_archive()
     for bucket in buckets:
-        check_bucket(bucket, cluster.copy.level)
+        check_bucket(bucket, cluster.copy.level, is_directory=not cluster.settings.s3.endpoint)
     sizes = {name: len(orjson.dumps(member)) for name, member in request.items()}
     if sum(sizes.values()) > REQUEST_BYTES_MAX:
         largest = max(sizes, key=sizes.__getitem__)
