@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cache
 from pathlib import Path
 from typing import Any, Final
@@ -25,6 +25,7 @@ _WRAPPERS: Final = ("Table", "TableDescription")
 _DESCRIBED: Final = ("TableName", "AttributeDefinitions", "KeySchema", "StreamSpecification")
 _DESCRIBED_INDEX: Final = ("IndexName", "KeySchema", "Projection")
 _VECTOR_INDEX: Final = ("IndexName", "VectorAttribute", "Dimensions", "DistanceFunction", "SearchSchema", "Projection")
+NOT_APPLIED: Final = "a seed does not apply this setting"
 
 # Is given each object of a request, and the names that its members may have.
 NameCheck = Callable[[Node, Collection[str]], None]
@@ -41,6 +42,8 @@ class Definition:
     # Items in DynamoDB JSON or plain JSON, and files with more of them.
     items: list[Node] = field(default_factory=list)
     item_files: list[Path] = field(default_factory=list)
+    # The settings that are not applied. Each gets a warning.
+    skipped: list[Node] = field(default_factory=list)
 
 
 def check_names(node: Node, known: Collection[str]) -> None:
@@ -69,7 +72,8 @@ def define(
     if parsed.key_id:
         # Use the default key, because the user's KMS key exists only in their AWS account.
         body["SSESpecification"] = {"Enabled": True}
-    return Definition(SeedTable(body, request.where, ttl_attribute, replicas), parsed)
+    skipped = [request["SSESpecification"]["KMSMasterKeyId"]] if parsed.key_id else []
+    return Definition(SeedTable(body, request.where, ttl_attribute, replicas), parsed, skipped=skipped)
 
 
 def _check_replicas(replicas: Replicas, table: CreateTableRequest, ttl_attribute: str) -> None:
@@ -186,4 +190,5 @@ def _read_description(table: Node) -> Definition:
         regions.append(region_name(table["TableArn"].holding(arn[3])))
     witnesses = tuple(region_name(witness["RegionName"]) for witness in table["GlobalTableWitnesses"].elements())
     is_strong = table["MultiRegionConsistency"].value == "STRONG"
-    return define(table.holding(request), replicas=Replicas(tuple(dict.fromkeys(regions)), witnesses, is_strong))
+    defined = define(table.holding(request), replicas=Replicas(tuple(dict.fromkeys(regions)), witnesses, is_strong))
+    return replace(defined, skipped=[key] if (key := table["SSEDescription"]["KMSMasterKeyArn"]).value else [])

@@ -79,6 +79,7 @@ class Evaluator:
     ) -> None:
         """The template is the union of `parts`. `expanded` is applied to each value before it is used."""
         self.region = inputs.region
+        self.warn = inputs.warn
         self.expanded = expanded
         self._parts = parts
         self._inputs = inputs

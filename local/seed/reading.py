@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from local.base.errors import CommandError
 from local.security.credentials import DEFAULT_REGION
-from local.seed.definitions import Definition, is_table, read_table
+from local.seed.definitions import NOT_APPLIED, Definition, is_table, read_table
 from local.seed.files import (
     YAML_BYTES_MAX,
     SeedFile,
@@ -42,6 +42,7 @@ from local.seed.workbench import is_model, read_model
 from runtime.spelling import did_you_mean
 from services.imports.entries import InputFault
 from services.imports.files import FileReader
+from topology.settings.yaml_lines import render_path
 
 TABLES_MAX: Final = 2500
 _DEFINITIONS: Final = (
@@ -223,6 +224,8 @@ class _SeedReader:
         if len(self.tables) >= TABLES_MAX:
             raise refusal(origin, f"a seed can have at most {TABLES_MAX} tables")
         self.tables[name] = TableItems(definition, self._budget)
+        for setting in definition.skipped:
+            self._inputs.warn(f"{setting.where}: {render_path(setting.path)} was skipped; {NOT_APPLIED}")
         for item in definition.items:
             self._add_defined_item(name, item)
         try:

@@ -9,9 +9,10 @@ from dataclasses import replace
 from typing import Any, Final
 
 from dynamo.requests.throughput import PAY_PER_REQUEST, PROVISIONED
+from local.base.errors import CommandError
 from local.seed.definitions import Definition, check_names, define, region_name
 from local.seed.inputs import Inputs
-from local.seed.intrinsics import Evaluator, Unresolved
+from local.seed.intrinsics import Effort, Evaluator, Unresolved
 from local.seed.model import Replicas
 from local.seed.nodes import Node, strings_in
 
@@ -39,13 +40,16 @@ _WRITE_SETTINGS: Final = ("WriteProvisionedThroughputSettings", "WriteOnDemandTh
 _READ_SETTINGS: Final = ("ReadProvisionedThroughputSettings", "ReadOnDemandThroughputSettings")
 _GLOBAL: Final = ("Replicas", "MultiRegionConsistency", "GlobalTableWitnesses", *_WRITE_SETTINGS, *_READ_SETTINGS)
 _SIMPLE: Final = ("TableName", "PrimaryKey", "ProvisionedThroughput", "SSESpecification", "Tags")
-# Properties that usually refer to other resources, and do not change what an application reads and writes.
+# Properties that are not applied. Most refer to other resources, recovery would slow down every reset, and a policy
+# could deny the seed's own writes.
 _IGNORED: Final = (
     "ContributorInsightsSpecification",
     "KinesisStreamSpecification",
     "PointInTimeRecoverySpecification",
     "ResourcePolicy",
 )
+_SKIPPED: Final = (*_IGNORED, "KMSMasterKeyId", "ReadCapacityAutoScalingSettings", "WriteCapacityAutoScalingSettings")
+_NESTED_STACKS: Final = ("AWS::CloudFormation::Stack", "AWS::Serverless::Application")
 _SIMPLE_TYPES: Final = {"String": "S", "Number": "N", "Binary": "B"}
 _TABLE_WORDS: Final = re.compile(r"::DynamoDB::(?:Global)?Table|::SimpleTable|\bKeySchema\b")
 
@@ -86,16 +90,35 @@ def read_resources(resources: Mapping[str, Node], values: Evaluator) -> Iterator
         if logical_id.startswith("Fn::"):
             raise resource.refuse("macros and loops are not expanded", "list the tables as separate resources")
         kind = values.expanded(resource["Type"]).text().strip()
-        if kind not in readers:
+        if kind in _NESTED_STACKS:
+            values.warn(f"{resource.where}: the nested stack {logical_id} was skipped; seed its own template instead")
+        elif kind not in readers:
             if kind.lower().startswith("aws::dynamodb::"):
                 raise resource["Type"].refuse(f"unknown type {kind!r}; expected one of {', '.join(readers)}")
         elif resource["Condition"].value is None or values.condition(resource["Condition"]):
-            yield replace(readers[kind](values.shallow(resource["Properties"]), logical_id), alias=logical_id)
+            table = readers[kind](properties := values.shallow(resource["Properties"]), logical_id)
+            yield replace(table, alias=logical_id, skipped=[*tables.skipped(properties), *table.skipped])
 
 
 class _Tables:
     def __init__(self, values: Evaluator) -> None:
         self.values = values
+        self._effort = Effort()
+
+    def skipped(self, node: Node) -> list[Node]:
+        """Return the settings at any depth that are not applied, or that cannot be evaluated, such as a tag."""
+        if node.path[-1] in _SKIPPED:
+            # The value is not evaluated, so that the seed does not depend on what it refers to.
+            members = node.value if isinstance(node.value, dict) else {}
+            is_off = members.get("Enabled", members.get("PointInTimeRecoveryEnabled")) in (False, "false")
+            return [node] if node.value and not is_off else []
+        try:
+            node = self.values.shallow(node)
+            parts = node.members().values() if isinstance(node.value, dict) else []
+            parts = node.elements() if isinstance(node.value, list) else parts
+            return [found for part in parts for found in self._effort.nested(part, self.skipped)]
+        except CommandError:
+            return [node]
 
     def table(self, properties: Node, logical_id: str) -> Definition:
         if (source := self._at(properties, "ImportSourceSpecification")).value is not None:
@@ -132,11 +155,13 @@ class _Tables:
         request |= self._throughput([own, properties], properties, is_on_demand)
         witnesses = [region_name(self._at(one, "Region")) for one in self._list(properties, "GlobalTableWitnesses")]
         is_strong = self._at(properties, "MultiRegionConsistency").value == "STRONG"
-        return define(
+        table = define(
             properties.holding(request),
             ttl_attribute=self._ttl_attribute(properties),
             replicas=Replicas(tuple(replicas), tuple(witnesses), is_strong),
         )
+        others = (one for one in replicas.values() if one is not own)
+        return replace(table, skipped=[one[name] for one in others for name in one.members() if name != "Region"])
 
     def simple_table(self, properties: Node, logical_id: str) -> Definition:
         check_names(properties, (*_SIMPLE, *_IGNORED))
@@ -148,11 +173,13 @@ class _Tables:
         request["BillingMode"] = PROVISIONED if request["ProvisionedThroughput"] else PAY_PER_REQUEST
         request["KeySchema"] = [{"AttributeName": key["Name"].text(), "KeyType": "HASH"}]
         request["AttributeDefinitions"] = [{"AttributeName": key["Name"].text(), "AttributeType": kind}]
+        skipped = []
         if properties["SSESpecification"].value is None:
-            request["SSESpecification"] = self._encryption(self.values.entry("Globals", "SimpleTable"))
+            request["SSESpecification"] = self._encryption(defaults := self.values.entry("Globals", "SimpleTable"))
+            skipped = self.skipped(defaults)
         tags = [{"Key": name, "Value": one.value} for name, one in self._at(properties, "Tags").members().items()]
         request["Tags"] = self._tags(properties.holding({"Tags": tags}))
-        return define(properties.holding(request))
+        return replace(define(properties.holding(request)), skipped=skipped)
 
     def _at(self, node: Node, *names: str) -> Node:
         """Return the nested property at the path `names`, without evaluating its siblings."""

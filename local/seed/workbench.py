@@ -26,7 +26,9 @@ def read_model(model: Node) -> Iterator[Definition]:
     """Yield each table of the model, with its own items and the items of its facets. Raises CommandError."""
     for table in model["DataModel"].elements():
         items = [item for part in (table, *table["TableFacets"].elements()) for item in part["TableData"].elements()]
-        yield replace(define(table.holding(_request(table))), items=items)
+        capacity = table["ProvisionedCapacitySettings"].members() if table["BillingMode"].value == PROVISIONED else {}
+        scaling = [setting for name, setting in capacity.items() if name.startswith("AutoScaling")]
+        yield replace(define(table.holding(_request(table))), items=items, skipped=scaling)
 
 
 def _request(table: Node) -> dict[str, Any]:

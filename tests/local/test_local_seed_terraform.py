@@ -409,7 +409,8 @@ def test_community_dynamodb_table_module_works_without_terraform_init(tmp_path: 
     assert (orders.request["BillingMode"], orders.ttl_attribute) == ("PAY_PER_REQUEST", "expires")
     assert orders.request["Tags"] == [{"Key": "Name", "Value": "orders"}]
     assert [json.loads(record_json(record)) for record in orders.records] == [{"id": {"N": digits}}]
-    (warning,) = seed.warnings
+    policy, warning = seed.warnings
+    assert "resource_policy was skipped" in policy
     assert warning.endswith("timestamp is not supported in a seed; aws_dynamodb_table_item.later was skipped")
 
 

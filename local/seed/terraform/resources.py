@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from dynamo.requests.throughput import PAY_PER_REQUEST
 from local.base.errors import CommandError
-from local.seed.definitions import Definition
+from local.seed.definitions import NOT_APPLIED, Definition
 from local.seed.files import SeedFile
 from local.seed.inputs import Inputs
 from local.seed.nodes import Node, Number, refusal
@@ -22,16 +22,20 @@ from local.seed.terraform.directories import Directory, VariableFile, is_overrid
 from local.seed.terraform.expressions import Scope, Steps, located
 from local.seed.terraform.modules import TABLE, TABLE_MODULE, Instance, Module, Root, local_source
 from local.seed.terraform.syntax import Block, Invalid, Part, Unknown
-from local.seed.terraform.tables import IGNORED, MODULE_INPUTS, read_table
+from local.seed.terraform.tables import IGNORED, MODULE_INPUTS, MODULE_OWN, SKIPPED, read_table
 from topology.settings.yaml_lines import Path as ValuePath
 
 _ITEM: Final = "aws_dynamodb_table_item"
 _OWN_BLOCKS: Final = "a seed reads only a table's own {} blocks"
 # Resources that add a part to a table, each with the reason why it is skipped.
 _SEPARATE_PARTS: Final = {
+    "aws_dynamodb_contributor_insights": NOT_APPLIED,
     "aws_dynamodb_global_secondary_index": _OWN_BLOCKS.format("global_secondary_index"),
     "aws_dynamodb_global_table": _OWN_BLOCKS.format("replica"),
+    "aws_dynamodb_kinesis_streaming_destination": NOT_APPLIED,
+    "aws_dynamodb_resource_policy": NOT_APPLIED,
     "aws_dynamodb_table_replica": _OWN_BLOCKS.format("replica"),
+    "aws_dynamodb_tag": NOT_APPLIED,
     "aws_dynamodb_vector_index": "to seed a vector index, define its table in a CreateTable request or a template",
 }
 _TABLE_SOURCE: Final = re.compile(r"dynamo(?:db)?(?:[-_]tables?)?(?![\w-])", re.IGNORECASE)
@@ -201,7 +205,14 @@ class _Arguments:
                 *outer, key = path = MODULE_INPUTS[name]
                 self._places[path] = part
                 (members.setdefault(outer[0], {}) if outer else members)[key] = self._instance.argument(name)
+            elif name not in MODULE_OWN and name != "tags":
+                self._skip(name, part, part.text)
         return self._node(members, {"Name": members.get("name")})
+
+    def _skip(self, name: str, place: Part, value: object) -> None:
+        """Warn about a setting that is not applied, unless its value or source text shows that it is off."""
+        if not values.is_null(value) and value not in (False, "false", "null"):
+            self._instance.module.root.inputs.warn(f"{place.file}:{place.line}: {name} was skipped; {NOT_APPLIED}")
 
     def _node(self, members: dict[str, Any], own_tags: dict[str, Any] | None = None) -> Node:
         def line_of(path: ValuePath) -> int:
@@ -210,6 +221,10 @@ class _Arguments:
             ).line
 
         block = self._instance.block
+        for replica in replicas if isinstance(replicas := members.get("replica"), list) else [replicas]:
+            for name in replica if isinstance(replica, dict) else ():
+                if name not in ("region_name", "consistency_mode"):
+                    self._skip(name, self._places["replica",], replica[name])
         tags: dict[str, str] = {}
         if provider := self._instance.module.provider():
             for defaults in (one for one in provider.block.blocks if one.words == ("default_tags",)):
@@ -222,11 +237,15 @@ class _Arguments:
     def _body(self, block: Block, scope: Scope, path: ValuePath) -> dict[str, Any]:
         members: dict[str, Any] = {}
         for name, part in block.arguments.items():
-            if name not in IGNORED and name != "tags":
+            if name in SKIPPED:
+                self._skip(name, part, part.text)
+            elif name not in IGNORED and name != "tags":
                 self._places[(*path, name)] = part
                 members[name] = self._evaluator.value(part, scope)
         for inner in block.blocks:
-            if (name := inner.words[-1]) not in IGNORED and name != "tags":
+            if (name := inner.words[-1]) in SKIPPED:
+                self._skip(name, inner.part, inner.literal("enabled"))
+            elif name not in IGNORED and name != "tags":
                 if name in block.arguments:
                     raise inner.part.error(Invalid, f"{name} is both an argument and a block")
                 self._places.setdefault((*path, name), inner.part)

@@ -10,11 +10,12 @@ from local.seed.definitions import Definition, check_names, define, region_name
 from local.seed.model import Replicas
 from local.seed.nodes import Node
 
-# Terraform's own arguments, and those that do not change what an application reads and writes. They are not evaluated.
-IGNORED: Final = frozenset(
-    {"count", "for_each", "depends_on", "provider", "lifecycle", "provisioner", "connection", "timeouts"}
-    | {"point_in_time_recovery", "kms_key_arn", "region", "tags_all"}
-)
+# Arguments that are not evaluated: the settings that a seed does not apply, and Terraform's own.
+SKIPPED: Final = frozenset({"point_in_time_recovery", "kms_key_arn", "region", "tags_all"})
+_OWN: Final = {"count", "for_each", "depends_on", "provider", "lifecycle", "provisioner", "connection", "timeouts"}
+IGNORED: Final = SKIPPED | _OWN
+# The arguments of a call of the table module that are not settings of the table.
+MODULE_OWN: Final = _OWN | {"source", "version", "providers", "create_table", "ignore_changes_global_secondary_index"}
 _LIMITS: Final = {
     "on_demand_throughput": (
         "OnDemandThroughput",
