@@ -10,6 +10,7 @@ from typing import Final
 
 from access.callers import Context, Need, Principal
 from access.conditions import Condition
+from access.keys import is_unknown
 from access.policy import Policy, Statement, account_mismatch
 from dynamo.arns import own_account, root_arn
 
@@ -182,8 +183,9 @@ class _Evaluation:
         return True
 
     def _holds(self, statement: Statement, condition: Condition) -> bool:
-        if self._need.open_keys and not self._need.open_keys.isdisjoint(condition.keys):
-            return statement.is_deny
+        for key in condition.keys:
+            if key in self._need.open_keys or is_unknown(key, self._need.action, self._context):
+                return statement.is_deny
         return condition.holds(self._lookup)
 
     def _covers_resource(self, statement: Statement) -> bool:

@@ -7,7 +7,7 @@ key that Trizone never sets causes a warning.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
 from difflib import get_close_matches
 from functools import lru_cache
@@ -42,10 +42,13 @@ _SET: Final = _by_lower_case(
 # Trizone sets these too, but a misspelling only causes a warning. Rejecting it would make stored policies unreadable.
 _ALSO_SET: Final = _by_lower_case(
     application_autoscaling="scalable-dimension service-namespace",
+    iam="ResourceTag/KEY",
     kms="""
-        BypassPolicyLockoutSafetyCheck EncryptionAlgorithm EncryptionContext:KEY KeyOrigin KeySpec KeyUsage MultiRegion
-        ReEncryptOnSameKey RequestAlias ResourceAliases RotationPeriodInDays ScheduleKeyDeletionPendingWindowInDays
+        BypassPolicyLockoutSafetyCheck EncryptionAlgorithm EncryptionContext:KEY GrantConstraintType GranteePrincipal
+        GrantOperations KeyOrigin KeySpec KeyUsage MultiRegion ReEncryptOnSameKey RequestAlias ResourceAliases
+        RetiringPrincipal RotationPeriodInDays ScheduleKeyDeletionPendingWindowInDays
     """,
+    s3="x-amz-server-side-encryption x-amz-server-side-encryption-aws-kms-key-id",
     sts="TransitiveTagKeys",
 )
 # The other keys that AWS defines for the services in _COMPLETE.
@@ -59,6 +62,12 @@ _NEVER_SET: Final = _by_lower_case(
     """,
     dynamodb="FisActionId FisTargetArns",
 )
+# Keys that AWS sets to values that Trizone cannot know: for requests over a private link, and for some actions.
+_UNKNOWN_ON_LINK: Final = ("aws:sourcevpc", "aws:sourcevpcarn", "aws:vpceaccount")
+_UNKNOWN_FOR_ACTIONS: Final = {
+    "kms:trailingdayswithoutkeyusage": ("kms:disablekey", "kms:schedulekeydeletion"),
+    "s3:existingobjecttag": ("s3:getobject",),
+}
 _COMPLETE: Final = ("aws:", "dax:", "dynamodb:")
 _KNOWN: Final = _SET | _NEVER_SET
 # AWS's spelling of each key, by its lower-case form.
@@ -112,6 +121,13 @@ def key_names(keys: Iterable[str]) -> str:
 def is_ever_set(key: str) -> bool:
     """Whether Trizone sets this condition key for any request."""
     return (form := _listed_form(key)) in _SET or form in _ALSO_SET
+
+
+def is_unknown(key: str, action: str, context: Mapping[str, tuple[str, ...]]) -> bool:
+    """Whether AWS could set this lower-case condition key for the request, to a value that Trizone cannot know."""
+    if key in _UNKNOWN_ON_LINK:
+        return "aws:sourcevpce" in context and key not in context
+    return action.lower() in _UNKNOWN_FOR_ACTIONS.get(key.partition("/")[0], ()) and key not in context
 
 
 def iso_time(wall_ms: int) -> str:

@@ -33,7 +33,7 @@ _VARIABLE: Final = re.compile(r"\$\{[^{}]*\}")
 _BATCHES: Final = ("dynamodb:BatchGetItem", "dynamodb:BatchWriteItem")
 # Prefixes of the condition keys that are absent for `dax:` actions, as they are on AWS.
 _KEYS_WITHOUT_DAX: Final = ("aws:resourcetag/", "aws:requesttag/", "aws:tagkeys", "dynamodb:")
-_NEVER_SET: Final = "uses condition keys that Trizone never sets, so they are always absent"
+_NEVER_SET: Final = "uses condition keys that Trizone never sets"
 _UNMATCHED: Final = "needs ForAllValues: or ForAnyValue: to match these condition keys"
 _MIXED_BATCH: Final = (
     "lets one permitted partition key carry any others through a batch; use ForAllValues: in an Allow and"

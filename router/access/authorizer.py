@@ -43,6 +43,14 @@ _PARTITION_KEYS: Final = frozenset(("dynamodb:leadingkeys", "dynamodb:firstparti
 _KEYED_MEMBERS: Final = {"GetItem": "Key", "PutItem": "Item", "UpdateItem": "Key", "DeleteItem": "Key"}
 _CACHED_KEY_CHARACTERS_MAX: Final = 256
 _CLOCK_KEYS: Final = frozenset(("aws:currenttime", "aws:epochtime"))
+# The grant that DynamoDB creates on a table's key, as the CloudTrail event in AWS's developer guide shows it.
+_GRANT_OPERATIONS: Final = "DescribeKey GenerateDataKey Decrypt Encrypt ReEncryptFrom ReEncryptTo RetireGrant"
+_GRANT_KEYS: Final = {
+    "kms:grantisforawsresource": ("true",),
+    "kms:grantconstrainttype": ("EncryptionContextSubset",),
+    "kms:grantoperations": tuple(_GRANT_OPERATIONS.split()),
+}
+_GRANT_PRINCIPALS: Final = ("kms:granteeprincipal", "kms:retiringprincipal")
 _LOCKED_OUT: Final = "The new resource policy will not allow you to update the resource policy in the future."
 # A deleted table's stream has lost its resource policy, so reading it needs an action outside `dynamodb:*`.
 _READ_ORPHAN: Final = "trizone:ReadStreamOfDeletedTable"
@@ -300,7 +308,7 @@ class Authorizer:
         if action == "kms:Decrypt":
             keys["kms:encryptionalgorithm"] = ("SYMMETRIC_DEFAULT",)
         if action == "kms:CreateGrant":
-            keys["kms:grantisforawsresource"] = ("true",)
+            keys |= _GRANT_KEYS | dict.fromkeys(_GRANT_PRINCIPALS, keys["kms:viaservice"])
         need = Need(action, arn, keys)
         if caller.recording is not None:
             caller.recording.add((need,))

@@ -36,10 +36,14 @@ def reading_objects(caller: Caller, source: Json) -> Iterator[Requirement]:
 
 def writing_objects(caller: Caller, target: Json, prefix: str) -> Iterator[Requirement]:
     """Yield the permissions to write objects to `target`'s S3Bucket, in the folder AWSDynamoDB under `prefix`."""
-    bucket, owner = target.get("S3Bucket", ""), owner_keys(target)
+    bucket, keys = target.get("S3Bucket", ""), owner_keys(target)
+    if key_id := target.get("S3SseKmsKeyId"):
+        keys["s3:x-amz-server-side-encryption-aws-kms-key-id"] = (key_id,)
+    if algorithm := target.get("S3SseAlgorithm", key_id and "KMS"):
+        keys["s3:x-amz-server-side-encryption"] = ("aws:kms" if algorithm == "KMS" else algorithm,)
     folder = f"{bucket}/{prefix and prefix.removesuffix('/') + '/'}"
-    yield Requirement("s3:PutObject", f"{_S3}{folder}*", owner.copy)
-    yield from _excluded_objects(caller, "s3:PutObject", f"{folder}AWSDynamoDB/", owner)
+    yield Requirement("s3:PutObject", f"{_S3}{folder}*", keys.copy)
+    yield from _excluded_objects(caller, "s3:PutObject", f"{folder}AWSDynamoDB/", keys)
 
 
 def _excluded_objects(caller: Caller, action: str, start: str, owner: Context) -> Iterator[Requirement]:

@@ -184,6 +184,7 @@ def _assumable_role(role: Role | None, needs: list[Need], caller: Caller, region
         **route_keys(needs[0].action),
         **clock_keys(now_ms),
         **resource_tag_keys(role.tags.items()),
+        **{f"iam:resourcetag/{name.lower()}": (value,) for name, value in role.tags.items()},
     }
     for need in needs:
         decision = evaluate_trust(

@@ -18,7 +18,7 @@ from signed_peer import ACCESS, ALICE, FORM, GET_ITEM, SignedPeer, signed
 from structlog.testing import capture_logs
 
 from access.callers import ROOT, Caller
-from access.keys import NAMES
+from access.keys import NAMES, is_unknown
 from access.policy import Policy, parse_policy
 from access.sessions import role_credentials
 from access.signing import sign
@@ -49,12 +49,14 @@ pytestmark = pytest.mark.unit
 KEY = Key(region=REGION, id="1234abcd-12ab-44cd-96ef-1234567890ab", tags={"team": "red"})
 GET = {"TableName": "things", "Key": {"pk": {"S": "a"}}}
 EXPORT = {"TableArn": THINGS, "S3Bucket": "reports"}
+ENCRYPTED_EXPORT = EXPORT | {"S3SseAlgorithm": "KMS", "S3SseKmsKeyId": KEY.arn}
 ASSUME = {
     "Action": "AssumeRole",
     "RoleArn": "arn:aws:iam::000000000000:role/reader",
     "RoleSessionName": "night",
     "ExternalId": "agreed",
 }
+WITH_TAGS = ACCESS.replace("alice: {", "alice: {tags: {key: v}, ").replace("reader:\n", "reader:\n    tags: {key: v}\n")
 IN_A_VPC = deny(StringEquals={"aws:sourcevpc": "vpc-1"})
 BY_ALIAS = {"ForAnyValue_StringEquals": {"kms:ResourceAliases": "alias/main"}}
 
@@ -86,13 +88,14 @@ class Probe:
     """A condition that never holds, and collects the values that requests have for all listed keys."""
 
     def __init__(self) -> None:
-        self.keys = frozenset(NAMES)
+        # A condition on an unknown key would deny the request without being evaluated.
+        self.keys = frozenset(key for key in NAMES if not is_unknown(key, "", {"aws:sourcevpce": ("office",)}))
         self.seen: dict[str, set[str]] = {}
         statement = replace(parse_policy(document(deny()), "identity", "probe").statements[0], conditions=(self,))
         self._policies = (Policy("probe", (statement,)), *user(allow()).principal.policies)
 
     def holds(self, lookup: Callable[[str], tuple[str, ...]]) -> bool:
-        for key in self.keys:
+        for key in NAMES:
             if values := lookup(key):
                 self.seen.setdefault(key, set()).update(values)
         return False
@@ -139,6 +142,7 @@ def send_requests_with_every_key(bench: Any, cluster: Any, peer: SignedPeer, cal
         ("ExecuteStatement", {"Statement": "SELECT * FROM things"}),
         ("TagResource", {"ResourceArn": THINGS, "Tags": [{"Key": "key", "Value": "v"}]}),
         ("ImportTable", {"TableCreationParameters": {"TableName": "new"}, "S3BucketSource": {"S3Bucket": "data"}}),
+        ("ExportTableToPointInTime", ENCRYPTED_EXPORT),
     ]:
         assert not auth_error(bench, caller, operation, request)
     bench.authorizer.require_key(caller, ["kms:CreateGrant"], KEY.arn, "things")
@@ -156,7 +160,7 @@ def send_requests_with_every_key(bench: Any, cluster: Any, peer: SignedPeer, cal
 
 def test_policy_that_uses_an_unsupported_condition_key_gets_a_warning(bench, cluster, peer, tmp_path) -> None:
     probe, linked = Probe(), SignedPeer(tmp_path, link="office")
-    peer.reload(ACCESS.replace("alice: {", "alice: {tags: {key: v}, "))
+    peer.reload(WITH_TAGS)
     session = role_credentials(peer.access.accounts, "reader", "night", peer.clock.wall_ms() + 60_000)
     for caller in (caller_of(peer), caller_of(linked, session)):
         send_requests_with_every_key(bench, cluster, peer, probe.attached_to(caller))
@@ -164,6 +168,22 @@ def test_policy_that_uses_an_unsupported_condition_key_gets_a_warning(bench, clu
         for statement in (deny(Null={name: "true"}), deny(resource=f"{THINGS}/${{{name}}}")):
             warning = parse_policy(document(statement), "identity", "p").warning()
             assert warning.rpartition(": ")[2] == ("" if key in probe.seen else name)
+
+
+def test_grants_exports_and_roles_have_the_condition_keys_that_aws_sets(bench, cluster, peer) -> None:
+    probe = Probe()
+    peer.reload(WITH_TAGS)
+    send_requests_with_every_key(bench, cluster, peer, probe.attached_to(caller_of(peer)))
+    expected = {
+        "kms:granteeprincipal": {f"dynamodb.{REGION}.amazonaws.com"},
+        "kms:retiringprincipal": {f"dynamodb.{REGION}.amazonaws.com"},
+        "kms:grantconstrainttype": {"EncryptionContextSubset"},
+        "s3:x-amz-server-side-encryption": {"aws:kms"},
+        "s3:x-amz-server-side-encryption-aws-kms-key-id": {KEY.arn},
+        "iam:resourcetag/key": {"v"},
+    }
+    assert {key: probe.seen.get(key) for key in expected} == expected
+    assert {"Decrypt", "RetireGrant"} < probe.seen["kms:grantoperations"]
 
 
 def test_iam_condition_keys_include_token_issue_time_mfa_and_user_agent(bench, peer) -> None:
