@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
-from pathlib import Path
 from typing import Final
 
 from deploy.single.flags import CONTROL_PORT
 from local.base.errors import CommandError
+from local.settings.ports import holder_of
 from local.settings.region_layout import connected, ports_of
 from local.settings.resolve import IsFree
 from local.start.options import FREE_PORT, StartOptions
@@ -40,12 +40,6 @@ def with_file_values(options: StartOptions, settings: ClusterSettings) -> StartO
     return replace(options, partitions=options.partitions or count, durability=options.durability or durability)
 
 
-def with_root_key(settings: ClusterSettings, default: Path) -> ClusterSettings:
-    """Set `security.root_key_file` to `default` unless it is already set."""
-    security = settings.security.model_copy(update={"root_key_file": settings.security.root_key_file or str(default)})
-    return settings.model_copy(update={"security": security})
-
-
 def default_control_port(first: RouterSettings, router_count: int, is_unused: bool) -> int:
     """Return CONTROL_PORT, or FREE_PORT if CONTROL_PORT is in use or will be assigned to a router."""
     starts = first.http_port, first.grpc_port, first.metrics_port
@@ -69,7 +63,10 @@ def opened(
         number, host = next(numbers), router.listen_host or all_addresses
         ports = {"http_port": first.http_port + number}
         if ports["http_port"] > _PORT_MAX or not is_free(host, ports["http_port"]):
-            raise CommandError(f"port {ports['http_port']} is not available", hint="choose another one with -port")
+            holder = "" if ports["http_port"] > _PORT_MAX else f": it is in use by {holder_of(ports['http_port'])}"
+            raise CommandError(
+                f"port {ports['http_port']} is not available{holder}", hint="choose another one with -port"
+            )
         for key in ("grpc_port", "metrics_port"):
             port = getattr(first, key) + number
             if number < port <= _PORT_MAX and port not in taken and is_free(host, port):

@@ -25,7 +25,7 @@ from local.data_dir.folder import ClusterFolder
 from local.data_dir.member_record import Members
 from local.forking.client import ForkServer
 from local.security.preparation import require_files
-from local.security.root_key import key_path, remember_key_path, require_root_key
+from local.security.root_key import copy_path, key_path, remember_key_path, require_root_key
 from local.status.cluster_status import ClusterStatus, collect
 from local.status.member_discovery import Surveyor
 from local.supervision.children import Children, allow_many_children
@@ -33,10 +33,11 @@ from local.supervision.leader_waits import await_leaders, await_preferred_leader
 from local.supervision.spawning import Launcher
 from runtime.clock import SystemClock
 from runtime.files import free_bytes, is_empty
+from runtime.root_key import COPY_VARIABLE
 from runtime.root_key import VARIABLE as ROOT_KEY_VARIABLE
 from topology.settings.certificates import operator_certificates
 from topology.settings.cluster import ClusterSettings, NodeSettings
-from topology.status.recovery import recovery_problems
+from topology.status.recovery import awaiting_founders, recovery_problems
 
 START_TIMEOUT_S = 60.0
 POLL_INTERVAL_S = 0.04
@@ -198,10 +199,13 @@ class Supervisor:
         elif role != "node" and self._members.removed_nodes:
             # All the nodes in this router's or cache node's saved list may have been replaced while it was down.
             options = (*(f"--join={node.address}" for node in self._settings.nodes), *options)
+        if role == "router" and self._folder.is_temporary:
+            options = ("--temporary", *options)
         config = self._folder.settings_for_routers() if role != "node" else self._folder.settings_for_nodes()
         # The process is held until its pid file exists, so that `down` finds it even if this command is killed.
         command, log = member_command(role, config, name, *options), self._folder.log_path(name)
         environment = {ROOT_KEY_VARIABLE: str(key_path(self._folder, self._settings))}
+        environment[COPY_VARIABLE] = str(copy_path(self._folder, self._settings) or "")
         child = self._launcher.start_held(role, command, log, environment, pass_fds)
         self._children.add(name, child)
         record = identify(name, child.pid)
@@ -259,9 +263,13 @@ class Supervisor:
             before = silent
             responses = [response for response in probe.query() if response.node_id in self.node_names]
             silent = {response.node_id: response.reason for response in responses if response.status is None}
-            for response in responses:
-                if response.node_id not in silent and (before is None or response.node_id in before):
-                    self._echo(f"node {response.node_id} is up")
+            awaited = {one.node_id: one.status.awaited_founders for one in responses if one.status is not None}
+            waits = {name: awaiting_founders(name, others).text for name, others in awaited.items() if others}
+            # An empty founder is not waited for if it needs a node that nobody has started here.
+            silent |= {name: waits[name] for name in waits if self.running().issuperset(awaited[name])}
+            for name in awaited:
+                if name not in silent and (before is None or name in before):
+                    self._echo(waits.get(name, f"node {name} is up"))
             if silent:
                 missing = ", ".join(f"node {name}: {reason}" for name, reason in silent.items())
                 self._pause(started, deadline, missing)
@@ -378,7 +386,8 @@ class Supervisor:
         if record.name not in self._names:
             self._echo(f"{record.name} was removed from the cluster and has exited")
             return
-        self._echo(f"{self.title(record.name)} (pid {record.pid}) {status}")
+        cause = "" if self._folder.exists else f", because {self._folder.path} is gone"
+        self._echo(f"{self.title(record.name)} (pid {record.pid}) {status}{cause}")
         if "exit status" in status and not status.endswith(" 0"):
             for line in last_lines(self._folder.log_path(record.name), LOG_LINES_SHOWN):
                 self._echo(f"  {line}")
