@@ -222,9 +222,9 @@ class _Arguments:
 
         block = self._instance.block
         for replica in replicas if isinstance(replicas := members.get("replica"), list) else [replicas]:
-            for name in replica if isinstance(replica, dict) else ():
+            for name, value in replica.items() if isinstance(replica, dict) else ():
                 if name not in ("region_name", "consistency_mode"):
-                    self._skip(name, self._places["replica",], replica[name])
+                    self._skip(name, self._places["replica",], value)
         tags: dict[str, str] = {}
         if provider := self._instance.module.provider():
             for defaults in (one for one in provider.block.blocks if one.words == ("default_tags",)):
