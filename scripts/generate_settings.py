@@ -89,7 +89,7 @@ def _sections() -> Iterator[tuple[str, Mapping[str, FieldInfo]]]:
     fields = ClusterSettings.model_fields
     kinds = {name: LISTS.get(name, field.annotation) for name, field in fields.items()}
     sections = {
-        name: kind.model_fields
+        name: {key: field for key, field in kind.model_fields.items() if not field.exclude}
         for name, kind in kinds.items()
         if isinstance(kind, type) and issubclass(kind, BaseModel)
     }

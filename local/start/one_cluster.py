@@ -118,6 +118,8 @@ def warn_of_risks(settings: ClusterSettings, echo: Echo, *, is_temporary: bool =
         echo("warning: security.certificates is not set, so anyone who can reach a node's port can bypass the policies")
     for warning in policy_warnings(settings):
         echo(f"warning: {warning}")
+    if settings.kinesis.record_bytes_max is not None:
+        echo("warning: kinesis.record_bytes_max has no effect, because Kinesis decides which records are too large")
     if is_temporary and settings.archive.url:
         echo(
             f"warning: the archive {settings.archive.url} is not temporary; backups written to it stay,"

@@ -14,6 +14,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from local.data_dir.folder import SHIPPED_CONFIG, read_settings
+from local.start.one_cluster import warn_of_risks
 from runtime.clock import ManualClock
 from services.jobs.table import Job
 from services.triggers.batches import DeliveryFailure, DeliveryPolicy, Lane, Record
@@ -200,5 +202,8 @@ def test_kinesis_error_that_is_not_about_a_record_skips_nothing(error) -> None:
 
 
 @pytest.mark.unit
-def test_stored_settings_with_the_removed_kinesis_size_limit_are_accepted() -> None:
-    assert KinesisSettings.model_validate({"record_bytes_max": 1 << 20}) == KinesisSettings()
+def test_stored_settings_with_the_removed_kinesis_size_limit_are_accepted_with_a_warning() -> None:
+    kinesis, lines = KinesisSettings.model_validate({"record_bytes_max": 1 << 20}), list[str]()
+    warn_of_risks(read_settings(SHIPPED_CONFIG).model_copy(update={"kinesis": kinesis}), lines.append)
+    assert ["kinesis.record_bytes_max has no effect" in line for line in lines] == [True]
+    assert "record_bytes_max" not in kinesis.model_dump()

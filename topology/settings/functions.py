@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from typing import Annotated, Any, Final, Self
+from typing import Annotated, Final, Self
 from urllib.parse import urlsplit
 
 from pydantic import (
@@ -131,9 +131,5 @@ class KinesisSettings(Section):
     endpoint: Endpoint = ""
     access_key_id: Credential = "local"
     secret_access_key: Credential = Field(default="local", repr=False)
-
-    @model_validator(mode="before")
-    @classmethod
-    def _without_size_limit(cls, given: Any) -> Any:
-        # The data directories of earlier releases have this key in their settings.
-        return {key: given[key] for key in given if key != "record_bytes_max"} if isinstance(given, dict) else given
+    # The stored settings of earlier releases have this key.
+    record_bytes_max: int | None = Field(default=None, exclude=True)
