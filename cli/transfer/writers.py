@@ -15,8 +15,8 @@ from dynamo.ion_text import ion_struct
 from dynamo.values import AttributeValue, Item
 from services.imports.csv_cells import MARK, cell_of
 
-# Excel's column limit. Without a limit, a table whose attribute names are data would give a file of quadratic size.
-COLUMNS_MAX: Final = 16_384
+# Excel's column limit, less the mark. If attribute names are data, the size of the file is quadratic.
+COLUMNS_MAX: Final = 16_383
 
 
 def json_line(item: Item) -> str:
@@ -34,19 +34,19 @@ class CsvRows:
     def __init__(self, columns: Sequence[str], delimiter: str, *, is_raw: bool) -> None:
         self._columns = columns
         self._field = _raw_cell if is_raw else cell_of
-        self._mark = "" if is_raw else MARK
+        self._marks = [] if is_raw else [MARK]
         self._delimiter = delimiter
         # A spreadsheet may also split at other delimiters, and the text after one could be a formula. A space at the
         # end could be taken for padding.
         self._needs_quotes = re.compile(f'[",;\t\r\n{re.escape(delimiter)}]| $').search
 
     def header(self) -> str:
-        first, *others = (self._field({"S": name}) for name in self._columns)
-        return self._line([first + self._mark, *others])
+        return self._line([*(self._field({"S": name}) for name in self._columns), *self._marks])
 
     def row(self, item: Item) -> str:
         """Format an item as a line. A missing attribute becomes an empty field."""
-        return self._line([self._field(item[name]) if name in item else "" for name in self._columns])
+        fields = [self._field(item[name]) if name in item else "" for name in self._columns]
+        return self._line(fields + [""] * len(self._marks))
 
     def _line(self, fields: list[str]) -> str:
         cells = ['"' + text.replace('"', '""') + '"' if self._needs_quotes(text) else text for text in fields]

@@ -1,20 +1,19 @@
 """The typed cells of the CSV files that `trizone export` writes. The console has a copy of `cell_of`. Pure.
 
-A header cell that ends with MARK identifies such a file. In any other file, an apostrophe is ordinary text.
-Invariants: `value_of(cell_of(value)) == value`. A cell is never empty, never a formula, and never ends with MARK.
+An empty column named MARK identifies such a file. In any other file, an apostrophe is ordinary text.
+Invariants: `value_of(cell_of(value)) == value`. A cell is never empty, never a formula, and never MARK.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
 from typing import Final
 
 import orjson
 
 from dynamo.values import AttributeValue
 
-MARK: Final = " (trizone)"
+MARK: Final = "(trizone)"
 # Always escaped, so that a row which starts with it was added in a spreadsheet.
 TOTAL: Final = "Total"
 _NUMBER: Final = re.compile(r"-?[0-9]+(?:\.[0-9]+)?(?:[eE][+-]?[0-9]+)?")
@@ -31,8 +30,9 @@ def cell_of(value: AttributeValue) -> str:
     if kind == "N":
         return str(inner)
     # Readers take NUL for damage.
-    if kind == "S" and "\0" not in inner and not inner.endswith(MARK):
-        is_ambiguous = inner in _WORDS or inner == TOTAL or _NUMBER.fullmatch(inner) or _FORMATTED.fullmatch(inner)
+    if kind == "S" and "\0" not in inner:
+        is_ambiguous = inner in _WORDS or inner in (TOTAL, MARK) or _NUMBER.fullmatch(inner)
+        is_ambiguous = is_ambiguous or _FORMATTED.fullmatch(inner)
         return f"'{inner}" if is_ambiguous or _SPECIAL_START.match(inner) else str(inner)
     return "null" if kind == "NULL" else orjson.dumps(inner if kind == "BOOL" else value).decode()
 
@@ -50,14 +50,9 @@ def value_of(cell: str) -> AttributeValue:
     return {"S": cell.removeprefix("'")}
 
 
-def is_marked(cells: Sequence[str]) -> bool:
-    return any(cell.endswith(MARK) for cell in cells)
-
-
 def name_of(cell: str) -> str:
-    """Return the attribute name in a cell of a marked header."""
-    cell = cell.removesuffix(MARK)
+    """Return the attribute name in a cell of a marked header, or "" for the mark."""
     try:
-        return str(value_of(cell).get("S", cell))
+        return "" if cell == MARK else str(value_of(cell).get("S", cell))
     except ValueError:
         return cell

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
-from services.imports.csv_cells import is_marked, name_of
+from services.imports.csv_cells import MARK, name_of
 from services.imports.csv_rows import Dialect
 from services.imports.entries import Place
 from services.imports.text import Unreadable
@@ -77,7 +77,7 @@ def _candidates(head: str, keys: Sequence[str], delimiters: str) -> Iterator[Hea
         rest = _rest(line)
         for delimiter in delimiters:
             row = Dialect(delimiter, is_padded=True).split(rest)
-            marked = row.fields if is_marked(row.fields) else []
+            marked = row.fields if MARK in row.fields else []
             names = list(map(name_of, marked)) or [name if name in keys else name.strip() for name in row.fields]
             end = line.start() + row.length
             if (

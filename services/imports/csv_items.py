@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from runtime.spelling import did_you_mean
-from services.imports.csv_cells import TOTAL, is_marked, name_of, value_of
+from services.imports.csv_cells import MARK, TOTAL, name_of, value_of
 from services.imports.csv_header import HEAD_CHARACTERS_MAX, Header, find_header, rows_above
 from services.imports.entries import Entry, InputFault, Place
 from services.imports.text import Text, Unreadable
@@ -32,8 +32,6 @@ class CsvOptions(NamedTuple):
     delimiter: str = ""
     names: Sequence[str] = ()
     required: Sequence[str] = ()
-    # False for ImportTable, because AWS would not find the key in a marked header.
-    reads_typed_cells: bool = True
 
 
 def read_csv(text: Text, options: CsvOptions) -> Iterator[Entry | InputFault]:
@@ -66,8 +64,6 @@ def _header_of(text: Text, head: str, options: CsvOptions) -> Header:
             raise Unreadable(Place().after(head[: undecoded[0]]), f"{undecoded[1]}; {error}") from error
         raise
     line = Place().after(head[: header.start]).line
-    if header.marked and not options.reads_typed_cells:
-        raise Unreadable(Place(line), "only `trizone import` reads this typed CSV; export the table as JSON or --raw")
     cells = list(header.marked or header.names)
     if fault := _garbled(text, line, cells, "".join(cells)):
         raise Unreadable(fault.place, fault.reason)
@@ -118,14 +114,14 @@ class _Columns:
         return any(stripped) and not is_header
 
     def entry(self, line: int, fields: list[str], row: str) -> Entry | InputFault:
+        if MARK in fields and self._options.keys[0] in map(name_of, fields):
+            reason = "this is a header of `trizone export`; import each such file by itself, with its own header"
+            return InputFault(Place(line), reason, row, ends_file=True)
         count, wanted = len(fields), len(self._names)
         if not self._fields_min <= count <= wanted:
             advice = "quote values that contain the delimiter" if count > wanted else "empty fields must be included"
             reason = f"the header has {wanted} fields but this row has {count}; {advice}"
             return InputFault(Place(line, min(count, wanted) + 1), reason, row)
-        if self._options.reads_typed_cells and is_marked(fields) and self._options.keys[0] in map(name_of, fields):
-            reason = "this is a header of `trizone export`; import each such file by itself, with its own header"
-            return InputFault(Place(line), reason, row, ends_file=True)
         item = {}
         for column, (name, kind, field) in enumerate(zip(self._names, self._types, fields, strict=False), 1):
             if not (value := field if name and (kind == "S" or self._marked) else field.strip()):

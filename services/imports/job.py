@@ -99,8 +99,7 @@ class _Import:
         given = self._description.get("InputFormatOptions", {}).get("Csv", {})
         definitions = self._description["TableCreationParameters"]["AttributeDefinitions"]
         types = {one["AttributeName"]: one["AttributeType"] for one in definitions}
-        delimiter, names = given.get("Delimiter", ""), given.get("HeaderList", ())
-        csv = CsvOptions(table.key_schema.names, types, delimiter, names, reads_typed_cells=False)
+        csv = CsvOptions(table.key_schema.names, types, given.get("Delimiter", ""), given.get("HeaderList", ()))
         return FileReader(self._description["InputFormat"], ItemRules(table.key_schema, table.indexes), csv)
 
     async def _report(self, bucket: ObjectStore, batch: Batch) -> Json:

@@ -44,7 +44,7 @@ def imported(text: str, key: str = "pk", **options: Any) -> list[Item | str]:
 @given(
     names, st.lists(st.tuples(names, st.dictionaries(names, texts, max_size=3)), max_size=4), st.sampled_from(",;\t|")
 )
-@example("pk", [("pk", {"v": "v"}), ("pk (trizone)", {"v": "v"}), ("Total", {})], ",")
+@example("pk", [("pk", {"v": "v"}), ("(trizone)", {"v": "pk", "(trizone)": "(trizone)"}), ("Total", {})], ",")
 @example("pk", [("pk|a", {})], ",")
 @example("pk", [("a", {"b ": " c ", "d": "e"})], "|")
 def test_any_text_survives_export_and_import_and_is_no_formula(key, rows, delimiter) -> None:
@@ -61,30 +61,29 @@ def test_all_types_survive_export_and_import(delimiter: str) -> None:
     assert imported(exported(ITEMS, delimiter=delimiter), delimiter=given_delimiter) == ITEMS
 
 
-@pytest.mark.parametrize("reads_typed_cells", [True, False], ids=["trizone import", "ImportTable"])
-@pytest.mark.parametrize("text", ["'+1", "''", "007", "true", "null", "{", "a (trizone)"])
-def test_file_without_the_mark_is_read_literally(text: str, reads_typed_cells: bool) -> None:
-    found = imported(f"pk,'v\n{text},{text}\n", reads_typed_cells=reads_typed_cells)
+@pytest.mark.parametrize("text", ["'+1", "''", "007", "true", "null", "{", "(trizone)"])
+def test_file_without_the_mark_is_read_literally(text: str) -> None:
+    found = imported(f"pk,'v\n{text},{text}\n")
     assert found == [{"pk": {"S": text}, "'v": {"S": text}}]
 
 
 def test_exported_file_can_be_rearranged_and_saved_by_a_spreadsheet() -> None:
-    found = imported("\ufeffdone;pk (trizone);n\r\nTRUE;'007;5\r\n;;\r\n")
+    found = imported("\ufeffdone;(trizone);pk;n\r\nTRUE;;'007;5\r\n;;;\r\n")
     assert found == [{"pk": {"S": "007"}, "done": {"BOOL": True}, "n": {"N": "5"}}]
 
 
 @pytest.mark.parametrize(
     ("text", "options", "reason"),
     [
-        ("pk (trizone)\n'+1\n", {"reads_typed_cells": False}, "only `trizone import` reads"),
-        ("pk (trizone)\n7\n", {}, "Type mismatch for key pk"),
-        ("pk (trizone),v\na,'7\n", {"types": {"v": "N"}, "required": ["v"]}, "a type other than N"),
-        ("pk (trizone),v\na,{b}\n", {}, "valid JSON"),
-        ("pk (trizone);v\na;1,5\n", {}, "'1,5' is neither a plain number"),
-        ("pk (trizone),v,n\nTotal,,5\n", {}, "a spreadsheet's total"),
-        ("pk (trizone),v\n", {"names": ["pk", "v"]}, "a header of `trizone export`"),
-        ("pk,v\npk (trizone),v\n", {}, "a header of `trizone export`"),
-        ("pk (trizone),v\npk (trizone),w\n", {}, "a header of `trizone export`"),
+        ("pk,(trizone)\n7,\n", {}, "Type mismatch for key pk"),
+        ("pk,(trizone)\na,b\n", {}, "has a value but no name"),
+        ("pk,v,(trizone)\na,'7\n", {"types": {"v": "N"}, "required": ["v"]}, "a type other than N"),
+        ("pk,v,(trizone)\na,{b}\n", {}, "valid JSON"),
+        ("pk;v;(trizone)\na;1,5\n", {}, "'1,5' is neither a plain number"),
+        ("pk,v,n,(trizone)\nTotal,,5,\n", {}, "a spreadsheet's total"),
+        ("pk,v,(trizone)\n", {"names": ["pk", "v"]}, "a header of `trizone export`"),
+        ("pk,v\npk,v,(trizone)\n", {}, "a header of `trizone export`"),
+        ("pk,v,(trizone)\npk,w,(trizone)\n", {}, "a header of `trizone export`"),
     ],
 )
 def test_exported_file_is_refused_where_it_would_be_misread(text: str, options: dict[str, Any], reason: str) -> None:

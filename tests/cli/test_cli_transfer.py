@@ -61,7 +61,7 @@ def test_windows_1252_csv_is_imported_only_with_the_encoding_option(user: User, 
         {"id": {"N": "2"}, "name": {"S": "Müller €"}, "price": {"N": "7"}},
     ]
     user.run("export", "ExcelStock", sheet, "--encoding", "cp1252", "--delimiter", ";", "--force")
-    assert sorted(sheet.read_text("cp1252").splitlines()) == ["1;nut;6", "2;Müller €;7", "id (trizone);name;price"]
+    assert sorted(sheet.read_text("cp1252").splitlines()) == ["1;nut;6;", "2;Müller €;7;", "id;name;price;(trizone)"]
 
 
 @pytest.mark.parametrize("extension", ["json", "json.gz", "ion.zst", "csv"])
@@ -91,7 +91,10 @@ def test_csv_export_escapes_spreadsheet_formulas_unless_raw(user: User, new_tabl
     table = new_table()
     user.db.put_item(TableName=table, Item={"pk": {"S": "=1+1"}, "@n": {"N": "-1"}, "l": {"L": []}})
     escaped, raw = (user.run("export", table, "-", "--format", "csv", *more) for more in ([], ["--raw"]))
-    assert list(csv.reader(escaped.out.splitlines())) == [["pk (trizone)", "'@n", "l"], ["'=1+1", "-1", '{"L":[]}']]
+    assert list(csv.reader(escaped.out.splitlines())) == [
+        ["pk", "'@n", "l", "(trizone)"],
+        ["'=1+1", "-1", '{"L":[]}', ""],
+    ]
     assert list(csv.reader(raw.out.splitlines())) == [["pk", "@n", "l"], ["=1+1", "-1", '{"L":[]}']]
     assert "--raw omits types" in raw.err
 

@@ -57,7 +57,7 @@ test("a download reports whether a limit left items out", async () => {
 });
 
 test("text with another common separator is quoted, so that it stays one cell", () => {
-  assert.equal(csvLines([{ a: { S: "x;=1" }, b: { S: "x\t=1" } }], []).at(-1), '"x;=1","x\t=1"\r\n');
+  assert.equal(csvLines([{ a: { S: "x;=1" }, b: { S: "x\t=1" } }], []).at(-1), '"x;=1","x\t=1",\r\n');
 });
 
 test("CSV is refused if there are too many different attribute names", () => {

@@ -175,11 +175,11 @@ def test_import_that_fails_entirely_leaves_no_table(user: User) -> None:
     assert [row["ImportArn"] for page in (first, second) for row in page["ImportSummaryList"]][:3] == arns[::-1]
 
 
-def test_import_table_refuses_the_typed_csv_of_trizone_export(user: User) -> None:
-    user.files.put("typed/1.csv", b"pk (trizone),v\r\n'+1,a\r\n")
+def test_import_table_reads_the_typed_csv_of_trizone_export(user: User) -> None:
+    user.files.put("typed/1.csv", b"pk,v,(trizone)\r\n'+1,7,\r\n")
     job = user.wait(user.start_import("typed"))
-    assert (job["ImportStatus"], job["ImportedItemCount"]) == ("FAILED", 0)
-    assert "only `trizone import` reads" in job["FailureMessage"]
+    items = user.db.scan(TableName=job["TableArn"], ConsistentRead=True)["Items"]
+    assert items == [{"pk": {"S": "+1"}, "v": {"N": "7"}}]
 
 
 def test_an_empty_bucket_gives_an_empty_table(user: User) -> None:

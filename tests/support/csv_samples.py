@@ -8,7 +8,7 @@ TEXTS = (
     *("=1+1", "+1", "-1", "@a", "\t=a", "\r=a", "a\n=b", '=HYPERLINK("a","b")', "a,=b", "a;=b", "a\t=b", "a|b"),
     *("", " ", " a ", "\r\n", "\x00", "\x1a", "\x1c", "\x7f", "\x85", "\xa0", "\u2028", "\ufeff", "Müller 😀", "😀"),
     *("'", "''", "'+1", '"', "007", "1.200", "1e5", "1\n", "٣", "true", "FALSE", "null", "{", '{"N":"1"}', "[]"),
-    *("pk", "Total", "sep=", " (trizone)", "pk (trizone)", "total", "1,5", "$3", "(3)", "2027-01-09"),
+    *("pk", "Total", "sep=", "(trizone)", " (trizone)", "total", "1,5", "$3", "(3)", "2027-01-09"),
 )
 ITEMS: list[Item] = [
     *({"pk": {"S": text or "empty"}, f"{text}!": {"S": text}} for text in TEXTS),

@@ -6,13 +6,13 @@ import { attributeOf, columnsOf } from "./expressions.js";
 // A download is assembled in the browser's memory.
 export const DOWNLOAD_ITEMS_MAX = 100_000;
 export const DOWNLOAD_BYTES_MAX = 64 * 1024 * 1024;
-// Excel opens at most this many columns. If attribute names are data, the number of cells is quadratic.
-const COLUMNS_MAX = 16_384;
+// Excel opens at most this many columns and the mark. If attribute names are data, the number of cells is quadratic.
+const COLUMNS_MAX = 16_383;
 const CELLS_MAX = 20_000_000;
 // The typed cells of services/imports/csv_cells.py.
-const MARK = " (trizone)";
+const MARK = "(trizone)";
 const SPECIAL_START = /^([=+\-@'{\s\x85]|[^ -\uffff]|$)/;
-const OTHER_TYPE = /^(-?\d+(\.\d+)?([eE][+-]?\d+)?|true|false|TRUE|FALSE|null|Total)$/;
+const OTHER_TYPE = /^(-?\d+(\.\d+)?([eE][+-]?\d+)?|true|false|TRUE|FALSE|null|Total|\(trizone\))$/;
 const FORMATTED = /^(?=.*[0-9\uff10-\uff19])[0-9\uff10-\uff19\uff0e.,()$€£¥%+\-\u2212/: \xa0\u202f]+$/;
 // Excel reads a file as UTF-8 only if it starts with this mark.
 const BYTE_ORDER_MARK = "\ufeff";
@@ -27,15 +27,15 @@ export function csvLines(items, keys) {
       `These items have too many different attribute names for CSV (${columns.length}). Download them as JSON.`,
     );
   }
-  const rows = items.map((item) => csvLine(columns.map((name) => csvField(attributeOf(item, name)))));
-  const header = columns.map((name, index) => csvField({ S: name }) + (index ? "" : MARK));
+  const rows = items.map((item) => csvLine([...columns.map((name) => csvField(attributeOf(item, name))), ""]));
+  const header = [...columns.map((name) => csvField({ S: name })), MARK];
   return [BYTE_ORDER_MARK, csvLine(header), ...rows];
 }
 
 function csvField(value) {
   if (value === undefined) return "";
   const [[type, inner]] = Object.entries(value);
-  if (type === "S" && !inner.includes("\0") && !inner.endsWith(MARK)) {
+  if (type === "S" && !inner.includes("\0")) {
     return SPECIAL_START.test(inner) || OTHER_TYPE.test(inner) || FORMATTED.test(inner) ? `'${inner}` : inner;
   }
   if (type === "N") return inner;
@@ -45,9 +45,7 @@ function csvField(value) {
 function csvLine(fields) {
   // A spreadsheet may also split at semicolons and tabs, and the text after one could be a formula.
   const quoted = (text) => (/[",;\t\r\n]| $/.test(text) ? `"${text.replaceAll('"', '""')}"` : text);
-  const line = fields.map(quoted).join(",");
-  // CSV readers skip an empty line, so write an empty quoted field instead.
-  return `${line || '""'}\r\n`;
+  return `${fields.map(quoted).join(",")}\r\n`;
 }
 
 // The items of `pages`, up to the limits. `isComplete` is false if any were left out. Calls `progress(count)` after each page.

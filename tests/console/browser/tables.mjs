@@ -64,8 +64,8 @@ async function downloadAScan() {
   await open("Items");
   await see(/^25 items · Scan/);
   const { name, lines } = await download("CSV");
-  assert.deepEqual([name, lines.length, lines[0]], ["Orders.csv", 226, "\ufeffid (trizone),customer,total"]);
-  assert.ok(lines.includes(`order-7,'=1+1,${TOTAL}`));
+  assert.deepEqual([name, lines.length, lines[0]], ["Orders.csv", 226, "\ufeffid,customer,total,(trizone)"]);
+  assert.ok(lines.includes(`order-7,'=1+1,${TOTAL},`));
 }
 
 async function runStatements() {
