@@ -115,9 +115,7 @@ class RangeReader:
         self._vector_dimensions = dict(request.vector_dimensions) if request.vector_dimensions else None
         self._key_names = request.key_names
         self._fetches = self._has_pointers and request.fetch
-        # A filter sees only what a local index projects, even if the items are then fetched from the table.
-        self._filterable = tuple(request.projected) if request.index_id else ()
-        self._projected = () if request.fetch else self._filterable
+        self._projected = () if request.fetch or not request.index_id else tuple(request.projected)
         self._filter: Condition | None = None
         self._projection: Projection | None = None
         self._bindings = Bindings(None, None)
@@ -270,11 +268,11 @@ class RangeReader:
             self._packing_bytes += billed_size(record, self._vector_dimensions) - record_size(record)
         needs_item = self._filter is not None or self._projection is not None or self._projected
         item = loads_any_size(record_json(record)) if needs_item else {}
-        entry = {name: item[name] for name in self._filterable if name in item} if self._filterable else item
-        if self._filter is None or matches(self._filter, entry, self._bindings):
+        shown = {name: item[name] for name in self._projected if name in item} if self._projected else item
+        if self._filter is None or matches(self._filter, shown, self._bindings):
             self._count += 1
             if self._keeps_items:
-                self._items.append(self._encode_output(entry if self._projected else item, record))
+                self._items.append(self._encode_output(shown, record))
 
     def _encode_output(self, shown: Item, record: bytes) -> bytes:
         if self._projection is not None:

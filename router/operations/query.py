@@ -82,7 +82,7 @@ def query(services: Services, call: Call, request: dict[str, Any]) -> None:
     key_range = query_range(conditions, layout, read.start_key, backward=backward)
     plan = read.plan(table, layout, filters_keys=False, backward=backward)
     # PartiQL has its own rule, which considers all the queries of a statement together.
-    if read.filter is not None and operation_of(call) == "Query":
+    if read.filter is not None and not plan.fetch and operation_of(call) == "Query":
         check_filter_is_projected(read.filter, read.names, layout)
     partition_map = services.copy.partition_map
     assert isinstance(partition_map, PartitionMap), "a table and the map come from the same catalog"

@@ -102,8 +102,9 @@ def test_local_index_query_returns_projected_or_fetched_attributes(
     assert found == expected
 
 
-def test_filtered_local_index_query_returns_the_items_of_the_base_table(client: Any, table: str) -> None:
-    members = {"Select": "ALL_ATTRIBUTES", "FilterExpression": "sk = :s", "placeholders": {":s": BOB["sk"]}}
+def test_local_index_query_can_filter_on_attributes_fetched_from_the_base_table(client: Any, table: str) -> None:
+    placeholders = values(o="o2")
+    members = {"Select": "ALL_ATTRIBUTES", "FilterExpression": "oth = :o", "placeholders": placeholders}
     assert read(client, table, "by_name", **members) == [BOB]
 
 
@@ -246,21 +247,13 @@ def test_an_item_and_its_local_entries_share_the_size_limit(client, tables):
     assert message == "Item size to update has exceeded the maximum allowed size"
 
 
-@pytest.mark.parametrize("wanted", [{}, {"Select": "ALL_ATTRIBUTES"}, {"ProjectionExpression": "oth"}])
-def test_a_query_cannot_filter_by_an_unprojected_attribute(client, table, wanted):
-    filtered = {"FilterExpression": "oth = :o", "placeholders": values(o="o1"), **wanted}
+def test_a_query_cannot_filter_by_an_attribute_that_it_does_not_read(client, table):
+    filtered = {"FilterExpression": "oth = :o", "placeholders": values(o="o1")}
     assert refusal(read, client, table, "by_name", **filtered) == (
         VALIDATION,
         INVALID + "Secondary index by_name does not project one or more filter attributes: [oth]",
     )
-
-
-@pytest.mark.parametrize("wanted", [{}, {"Select": "ALL_ATTRIBUTES"}, {"ProjectionExpression": "oth"}])
-def test_a_scan_filter_treats_an_unprojected_attribute_as_missing(client, table, wanted):
-    request = {"TableName": table, "IndexName": "by_name", "ConsistentRead": True, **wanted}
-    assert client.scan(**request, FilterExpression="attribute_exists(oth)")["Items"] == []
-    everything = client.scan(**request)["Items"]
-    assert client.scan(**request, FilterExpression="attribute_not_exists(oth)")["Items"] == everything != []
+    assert read(client, table, "by_name", Select="ALL_ATTRIBUTES", **filtered) == [ANN]
 
 
 def test_partiql_accepts_an_unprojected_attribute_in_only_some_branches(client, table):

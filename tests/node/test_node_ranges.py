@@ -271,11 +271,14 @@ def test_lsi_query_respects_the_projection_and_page_limits(
     assert (page.scanned, page.bytes_read, page.fetched_units) == (len(numbers), 100 * len(numbers), units)
 
 
-@pytest.mark.parametrize("fetch", [False, True], ids=["not fetched", "fetched"])
-@pytest.mark.parametrize(("condition", "count"), [("attribute_exists(more)", 0), ("attribute_not_exists(more)", 6)])
-def test_lsi_filter_sees_only_projected_attributes(indexed: Replica, fetch: bool, condition: str, count: int) -> None:
+@pytest.mark.parametrize(
+    ("fetch", "count"), [pytest.param(False, 0, id="not fetched"), pytest.param(True, 6, id="fetched")]
+)
+def test_lsi_filter_can_use_unprojected_attributes_when_base_items_are_fetched(
+    indexed: Replica, fetch: bool, count: int
+) -> None:
     fields: dict[str, Any] = {"index_id": INDEX, "projected": PROJECTED, "fetch": fetch}
-    expressions = {"filter": condition}
+    expressions = {"filter": "attribute_exists(more)"}
     assert indexed.page(expressions=expressions, **fields).count == count
     assert indexed.page(expressions=expressions, count_only=True, **fields).count == count
 
