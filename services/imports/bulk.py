@@ -1,8 +1,8 @@
 """The job of StartBulkPutItems.
 
 Invariants: after a restart, only the batch that follows the saved position can be partly written. If so, `in_doubt` is
-a hybrid time that precedes all its writes. An operation ends only after its manifest is written, or else reports that
-the manifest is not available.
+a hybrid time that precedes all its writes, and `unsent` may list records that were not written. An operation ends only
+after its manifest is written, or else reports that the manifest is not available.
 """
 
 from __future__ import annotations
@@ -103,12 +103,17 @@ class _BulkPut:
 
     async def _write(self, batch: Batch, output: BulkOutput) -> None:
         now_s = self._context.clock.monotonic
-        began_s, is_retry = now_s(), bool(self._progress.get("in_doubt"))
-        if not is_retry:
-            self._progress["in_doubt"] = max(1, self._context.cluster.hybrid_time())
+        began_s, unsent = now_s(), self._progress.pop("unsent", ())
+        if not self._progress.get("in_doubt"):
+            self._progress["in_doubt"], unsent = max(1, self._context.cluster.hybrid_time()), range(len(batch.records))
+        await self._lease.save()
+        writer = BatchWriter(self._context, self._lease, output, batch, unsent)
+        try:
+            await writer.write()
+        except Stopped:
+            self._progress["unsent"] = sorted(writer.unsent)
             await self._lease.save()
-        writer = BatchWriter(self._context, self._lease, output, batch, is_retry=is_retry)
-        await writer.write()
+            raise
         changes = await output.close_batch(batch)
         for _, fault in batch.faults:
             if fault.ends_file:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
+from collections.abc import Iterable
 from hashlib import blake2b
 from typing import Final
 
@@ -53,8 +54,10 @@ def target_table(context: Context, spec: Json) -> TableInfo:
 class BatchWriter:
     """Writes one batch, and reports rejected records as faults. With `is_retry`, part of it may be written already."""
 
-    def __init__(self, context: Context, lease: Lease, output: BulkOutput, batch: Batch, *, is_retry: bool) -> None:
+    def __init__(self, context: Context, lease: Lease, output: BulkOutput, batch: Batch, unsent: Iterable[int]) -> None:
         self.written = 0
+        # The numbers of the records that are known to have had no effect.
+        self.unsent = set(unsent)
         # Consumed write units, keyed by "Table" or by "<kind of index>/<index name>".
         self.units: Counter[str] = Counter()
         # The bytes written to each vector index. They are not write units.
@@ -63,7 +66,7 @@ class BatchWriter:
         self._lease = lease
         self._output = output
         self._batch = batch
-        self._is_retry = is_retry
+        self._is_stopped = False
         by_key: dict[bytes, list[tuple[int, Put]]] = {}
         for number, one in enumerate(batch.records):
             if isinstance(one, Put):
@@ -78,16 +81,23 @@ class BatchWriter:
                     group.create_task(self._write_chains(), name=f"bulk:{self._lease.job.id}")
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
+        if self._is_stopped:
+            raise Stopped
 
     async def _write_chains(self) -> None:
-        for chain in self._chains:
-            for number, put in chain:
-                await self._write_one(number, put)
+        try:
+            for chain in self._chains:
+                for number, put in chain:
+                    await self._write_one(number, put)
+        except Stopped:
+            # The other writes are not cancelled, because their outcome would then be unknown.
+            self._is_stopped = True
 
     async def _write_one(self, number: int, put: Put) -> None:
         job, start = self._lease.job, self._batch.start
         request_id = blake2b(f"{job.id}/{start.objects}/{start.records + number}".encode(), digest_size=16).digest()
-        in_doubt, issued_at, pause_s = self._is_retry, int(job.progress["in_doubt"]), RETRY_S_MIN
+        in_doubt, issued_at, pause_s = number not in self.unsent, int(job.progress["in_doubt"]), RETRY_S_MIN
+        self.unsent.discard(number)
         while True:
             if not in_doubt:
                 # No attempt has had an effect yet, so a write that is throttled for minutes need not become too old.
@@ -109,10 +119,12 @@ class BatchWriter:
             if error.code in _FATAL:
                 raise ImportFailed(f"DynamoDB{error.code}", f"{self._batch.name}, {put.place}: {error.message}")
             self._lease.job.progress["problem"] = error.message
+            in_doubt = in_doubt or error.code == "InternalServerError"
             if self._lease.stopping.is_set():
+                self.unsent.update(() if in_doubt else (number,))
                 raise Stopped
             await asyncio.sleep(pause_s)
-            in_doubt, pause_s = in_doubt or error.code == "InternalServerError", min(2 * pause_s, RETRY_S_MAX)
+            pause_s = min(2 * pause_s, RETRY_S_MAX)
 
     async def _try(self, put: Put, write: ClientWrite) -> DynamoError | None:
         spec = self._lease.job.spec

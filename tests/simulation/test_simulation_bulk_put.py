@@ -155,3 +155,23 @@ def test_bulk_put_writes_a_record_that_was_refused_for_longer_than_ids_are_remem
     monkeypatch.setattr(BatchWriter, "_try", throttle)
     job = BulkPut(start_cluster(partitions=1), [{"Item": item("a")}])
     assert (job.wait(), job.values()) == ("COMPLETED", {"a": "bulk"})
+
+
+def test_throttled_bulk_put_that_is_stopped_writes_the_rest_of_its_batch_later(
+    start_cluster: StartCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    attempt, writers = BatchWriter._try, []
+
+    async def throttle_first_writer(writer: BatchWriter, *arguments: Any) -> DynamoError | None:
+        writers.append(writer)
+        return DynamoError("ThrottlingException", "") if writer is writers[0] else await attempt(writer, *arguments)
+
+    monkeypatch.setattr(requests, "WINDOW_MS", MEMORY_MS)
+    monkeypatch.setattr(BatchWriter, "_try", throttle_first_writer)
+    job = BulkPut(start_cluster(partitions=1), [{"Item": item(f"k{number}")} for number in range(100)])
+    job.cluster.run_until(lambda: writers)
+    for _ in range(2):
+        job.write_newer()
+        job.cluster.run_for(2 * MEMORY_MS / 1000)
+    writers[0]._lease.stopping.set()
+    assert (job.wait(), len(job.values())) == ("COMPLETED", 101)

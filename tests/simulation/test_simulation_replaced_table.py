@@ -126,7 +126,7 @@ def test_bulk_put_does_not_write_to_a_table_recreated_under_the_same_name(replac
     place: Any = "line 1"
     batch = Batch("input", Position(), [Put(place, b"a", encode_record({"k": {"S": "a"}}), b"{}")])
     no_output: Any = None
-    writer = BatchWriter(Context(replaced.cluster, Path(), "r2"), lease, no_output, batch, is_retry=False)
+    writer = BatchWriter(Context(replaced.cluster, Path(), "r2"), lease, no_output, batch, [0])
 
     async def write() -> None:
         current, replaced.cluster.copy.tables = replaced.cluster.copy.tables, replaced.old_tables
