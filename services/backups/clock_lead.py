@@ -29,7 +29,10 @@ def lead_ms(nodes_ms: int, wall_ms: int) -> int:
 
 def with_current_span(chain: Chain, progress: Json, nodes_ms: int, wall_ms: int) -> list[list[int]]:
     """Return the spans of `chain.ahead`, and the one that ends when the wall clock reaches `nodes_ms`."""
-    agreed_ms = progress.get("agreed_ms", nodes_ms)
+    agreed_ms, (before_jump_ms, jump_ms) = progress.get("agreed_ms", nodes_ms), progress.get("jump", (0, 0))
+    if agreed_ms > wall_ms and 0 < jump_ms <= 2 * (nodes_ms - wall_ms):
+        # The clock has gone back by about as much as it once jumped, so it has been wrong since then.
+        agreed_ms = before_jump_ms
     first_ms = agreed_ms if agreed_ms <= wall_ms else wall_ms - UNSEEN_MS
     earlier = [span for span in chain.ahead if span[1] < first_ms]
     first_ms = min([first_ms, *(first for first, _ in chain.ahead[len(earlier) :])])
@@ -52,8 +55,10 @@ class LeadWatch:
             self._moved_s = clock.monotonic()
         if not lead_ms(nodes_ms, wall_ms):
             # Just after a jump of this clock, the nodes may agree with it only because they share it.
-            if self._cluster.steady_clock.wall_ms() >= wall_ms:
+            if (jump_ms := wall_ms - self._cluster.steady_clock.wall_ms()) <= 0:
                 self._progress["agreed_ms"] = wall_ms
+            elif jump_ms > SKEW_MS_MAX:
+                self._progress["jump"] = [self._progress.get("agreed_ms", wall_ms - jump_ms), jump_ms]
         elif applied_times != self._times and clock.monotonic() - self._moved_s >= STILL_S:
             self._chain.ahead = with_current_span(self._chain, self._progress, nodes_ms, wall_ms)
         self._times = applied_times

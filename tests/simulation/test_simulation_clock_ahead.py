@@ -101,6 +101,15 @@ def test_times_at_which_the_cluster_was_ahead_are_refused_then_and_later(cluster
     assert cluster.problems() == ["missing"]
 
 
+def test_a_jump_that_lasted_long_enough_to_be_trusted_is_refused_from_its_beginning(cluster: Recorded) -> None:
+    for worker in cluster.workers._running.values():
+        worker.core.cluster.steady_clock._confirm_jump_s = 2.0
+    during_ms = cluster.now_ms() + 3000
+    cluster.skew([*cluster.machines.values(), *cluster.routers.values()], 3_600_000, for_s=UNSEEN_MS / 1000 + 10)
+    assert "was ahead" in cluster.at(during_ms)
+    assert cluster.at(cluster.before_ms) == "before"
+
+
 def test_latest_time_and_backups_have_every_write_while_the_cluster_is_ahead(cluster: Recorded) -> None:
     cluster.skew([cluster.machines[cluster.leaders()[1]]], 3_600_000)
     assert cluster.restored(SourceTableName=TABLE, UseLatestRestorableTime=True) == "after"
