@@ -77,8 +77,9 @@ x-dax-environment: &dax-environment
 
 # The root key, without which encrypted tables and their backups cannot be read. A router creates it on first use.
 x-keys: &keys ${TRIZONE_KEYS:-keys}:/var/lib/trizone-keys:ro
-# Its second copy. Either one is enough, and a router restores the other when it starts.
-x-keys-copy: &keys-copy keys-copy:/var/lib/trizone-keys-copy:ro
+# Its second copy. Either one is enough, and a router restores the other when it starts. A key in a place that the user
+# chose must not end up beside the data, so TRIZONE_KEYS replaces both volumes.
+x-keys-copy: &keys-copy ${TRIZONE_KEYS:-keys-copy}:/var/lib/trizone-keys-copy:ro
 
 x-node: &node
   <<: *process
@@ -129,7 +130,7 @@ x-router: &router
     - &archive ${TRIZONE_ARCHIVE:-archive}:/var/lib/trizone/data/archive
     - &buckets ${TRIZONE_BUCKETS:-buckets}:/var/lib/trizone/data/buckets
     - ${TRIZONE_KEYS:-keys}:/var/lib/trizone-keys
-    - keys-copy:/var/lib/trizone-keys-copy
+    - ${TRIZONE_KEYS:-keys-copy}:/var/lib/trizone-keys-copy
 
 # A cache node. Compose does not tell `init` about --profile, so the profile must be enabled with COMPOSE_PROFILES.
 x-dax: &dax
@@ -159,7 +160,7 @@ x-dax: &dax
     - routers:/var/lib/trizone/nodes
     # A cache node contains a router, and may be the first process that needs the root key.
     - ${TRIZONE_KEYS:-keys}:/var/lib/trizone-keys
-    - keys-copy:/var/lib/trizone-keys-copy
+    - ${TRIZONE_KEYS:-keys-copy}:/var/lib/trizone-keys-copy
 
 # Supporting services. They stay connected when an AZ is isolated, and the cluster works without them.
 x-beside: &beside

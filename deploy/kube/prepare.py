@@ -23,8 +23,8 @@ from local.base.errors import CommandError
 from local.data_dir.folder import read_settings
 from local.security.certificates import AUTHORITY, Issuing, ensure_certificates
 from local.settings.resolve import differences
-from runtime.root_key import RootKey, is_generated, merged
-from runtime.secret_files import MemorySecretFile
+from runtime.root_key import RootKey
+from runtime.secret_files import DiskSecretFile
 from topology.settings.cluster import ClusterSettings, SettingsError, load_settings
 from wire.tls import CA_FILE, ROLE_CA_FILE, CertificateProblem, Certificates
 from wire.tls_roles import NODE, OPERATOR, ROLES, ROUTER
@@ -32,7 +32,6 @@ from wire.tls_roles import NODE, OPERATOR, ROLES, ROUTER
 # Certificates are renewed only by an upgrade, which may be rare.
 LIFETIME: Final = timedelta(days=5 * 365)
 SECURE_ANNOTATION: Final = "trizone.org/secure"
-_KEY_SECRETS: Final = ("root-key", "root-key-copy")
 
 
 def check_change(api: Api, settings: ClusterSettings, *, is_secure: bool) -> None:
@@ -51,7 +50,7 @@ def check_change(api: Api, settings: ClusterSettings, *, is_secure: bool) -> Non
         )
     # A new Secret would overwrite the copies in the running pods, which may be the last ones.
     for name in ("trizone-root-key", "trizone-access") if is_secure else ("trizone-root-key",):
-        if api.find(f"secrets/{name}") is None and (name != "trizone-root-key" or not api.find(f"secrets/{name}-copy")):
+        if api.find(f"secrets/{name}") is None:
             hint = "restore it from your copy, or from a router's pod that still has it mounted"
             raise CommandError(f"the Secret {name} has been deleted", hint=hint)
 
@@ -76,17 +75,6 @@ class Secrets:
             self._api.request("POST", "secrets", {"metadata": {"name": f"trizone-{name}"}, "data": data})
         elif files != self.files(name):
             self._api.request("PUT", f"secrets/trizone-{name}", self._found[name] | {"data": data})
-
-
-def keep_root_key(secrets: Secrets) -> None:
-    """Restore or create a missing root key, and keep a copy of a generated one in a second Secret."""
-    first, copy = (secrets.files(name).get("root.key", b"").decode(errors="replace") for name in _KEY_SECRETS)
-    file = MemorySecretFile(first if "root-key" in secrets else copy or None)
-    if "root-key" not in secrets:
-        RootKey(file).create()
-        secrets.store("root-key", {"root.key": str(file.text).encode()})
-    if is_generated(file.text or ""):
-        secrets.store("root-key-copy", {"root.key": merged(copy, file.text).encode()})
 
 
 def issue_certificates(
@@ -131,10 +119,12 @@ def main(arguments: Sequence[str], api: Api) -> None:
     try:
         settings = read_settings(options.config)
         check_change(api, settings, is_secure=options.secure)
-        secrets = Secrets(api, (*_KEY_SECRETS, "access", AUTHORITY, *ROLES))
+        secrets = Secrets(api, ("root-key", "access", AUTHORITY, *ROLES))
         with tempfile.TemporaryDirectory() as directory:
             work = Path(directory)
-            keep_root_key(secrets)
+            if "root-key" not in secrets:
+                RootKey(DiskSecretFile(work / "root.key")).create()
+                secrets.store("root-key", {"root.key": (work / "root.key").read_bytes()})
             if options.secure:
                 if "access" not in secrets:
                     secrets.store("access", {"access.yaml": new_access_file().encode()})

@@ -147,7 +147,8 @@ def test_all_processes_share_the_root_key_and_only_routers_can_write_it(name: st
     # A new volume gets the owner and mode of the image's directory.
     assert f"--owner trizone --group trizone --mode 700 {directory} {copy}\n" in dockerfile
     mode = "" if name.startswith("r") else ":ro"
-    assert {f"${{TRIZONE_KEYS:-keys}}:{directory}{mode}", f"keys-copy:{copy}{mode}"} <= {*SERVICES[name]["volumes"]}
+    mounts = {f"${{TRIZONE_KEYS:-keys}}:{directory}{mode}", f"${{TRIZONE_KEYS:-keys-copy}}:{copy}{mode}"}
+    assert mounts <= {*SERVICES[name]["volumes"]}
 
 
 @pytest.mark.parametrize("name", MEMBERS)

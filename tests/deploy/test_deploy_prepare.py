@@ -1,6 +1,6 @@
 """The chart's first hook rejects impossible changes, and creates only the Secrets that are missing."""
 
-from base64 import b64decode, b64encode
+from base64 import b64decode
 from copy import deepcopy
 
 import pytest
@@ -42,27 +42,13 @@ def kubernetes():
 
 
 def test_helm_hook_creates_only_missing_or_outdated_secrets(kubernetes, tmp_path):
-    assert kubernetes.prepare() == {"root-key", "root-key-copy"}
+    assert kubernetes.prepare() == {"root-key"}
     assert kubernetes.prepare("--secure", "--cert-manager") == {"access", "authority"}
     assert kubernetes.prepare("--secure") == {"node", "router", "operator", "monitor"}
     assert kubernetes.prepare("--secure") == set()
     assert kubernetes.prepare("--secure", "--host=db.example.com") == {"router"}
     kubernetes.certificates("router", tmp_path).check("db.example.com")
     kubernetes.certificates("node", tmp_path).check("node-b-7.node")
-
-
-@pytest.mark.parametrize("lost", ["root-key", "root-key-copy"])
-def test_upgrade_restores_either_secret_of_the_root_key_from_the_other(kubernetes, lost):
-    kubernetes.prepare()
-    kubernetes["configmaps/trizone"] = {"metadata": {}, "data": {"cluster.yaml": CONFIG.read_text()}}
-    before = kubernetes.pop(f"secrets/trizone-{lost}")["data"]
-    assert kubernetes.prepare() == {lost}
-    assert kubernetes[f"secrets/trizone-{lost}"]["data"] == before
-
-
-def test_user_supplied_root_key_is_not_copied(kubernetes):
-    kubernetes["secrets/trizone-root-key"] = {"data": {"root.key": b64encode(b64encode(bytes(32))).decode()}}
-    assert kubernetes.prepare() == set()
 
 
 def test_user_supplied_certificates_are_validated_but_never_replaced(kubernetes):

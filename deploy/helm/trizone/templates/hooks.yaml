@@ -10,7 +10,7 @@ rules:
     verbs: [get]
   - apiGroups: [""]
     resources: [secrets]
-    resourceNames: [trizone-node, trizone-router, trizone-operator, trizone-monitor, trizone-root-key-copy]
+    resourceNames: [trizone-node, trizone-router, trizone-operator, trizone-monitor]
     verbs: [get, update]
 ---
 # Creates the missing Secrets. It runs the new image with the new settings, so a mistake in either stops the upgrade
