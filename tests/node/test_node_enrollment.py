@@ -14,7 +14,7 @@ import pytest
 from changing_catalog import ChangingCatalog
 
 from node.membership.enrollment import shared_settings
-from node.membership.founding import FirstDirectories, check_first_start, check_restart
+from node.membership.founding import FirstDirectories, await_founders, check_restart
 from node.membership.home import removal_mark
 from node.process import startup
 from node.process.configuration import StartOptions, read_options
@@ -204,7 +204,7 @@ def test_emptied_founder_is_refused_by_a_founder_that_reports_no_catalog_yet(see
     seed.status.catalog_version = 0
     seed.status.founders_met.append("n3")
     with pytest.raises(DataMismatch, match="n3 has run in this cluster before"):
-        asyncio.run(check_first_start(with_founder(seed), "n3", "cluster"))
+        asyncio.run(await_founders(with_founder(seed), SETTINGS.nodes[2].model_copy(update={"port": 0}), "cluster"))
 
 
 def test_restart_is_refused_only_by_a_founder_that_has_run_another_cluster(seed: Seed) -> None:
