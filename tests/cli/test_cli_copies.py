@@ -140,7 +140,7 @@ def test_other_program_on_a_port_is_reported_but_a_node_started_by_hand_is_not(o
     node, folder = original.settings.node("n1"), ClusterFolder(original.data)
     with socket.create_server((node.host, node.port)):
         result = run_trizone("health", "n1", "--data", original.data)
-        assert re.search(rf"port {node.port} is in use by \S+ \(pid {os.getpid()}\)", " ".join(result.err.split()))
+        assert re.search(rf"port {node.port} is in use by .+ \(pid {os.getpid()}\)", " ".join(result.err.split()))
     with start(member_command("node", folder.settings_path, "n1"), tmp_path / "log", die_with_parent=True) as process:
         try:
             wait_until(

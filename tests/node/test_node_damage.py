@@ -275,6 +275,6 @@ def test_corruption_error_is_not_masked_by_a_failure_to_close_the_store(
     monkeypatch.setattr(RocksStore, "close", close)
     monkeypatch.setattr(startup, "NodeProcess", damaged)
     settings = load_settings((Path(__file__).parents[2] / "cluster.yaml").read_text(), "cluster.yaml")
-    start = StartOptions(settings, settings.nodes[0], "id", directory, "")
+    start = StartOptions(settings, settings.nodes[0], "id", directory, "", rebuild=True)
     with pytest.raises(StoreDamaged, match="a bad block"):
         startup.run(start)
