@@ -107,7 +107,7 @@ def _key_findings(folder: ClusterFolder, settings: ClusterSettings, version: str
     """Check both copies of the root key. Either one is enough, so the loss of the other is only a warning."""
     path, copy = key_path(folder, settings), copy_path(folder, settings)
     first = key_finding(path, version)
-    # Kubernetes keeps the copy in a Secret that no pod mounts.
+    # Kubernetes has no volume for the copy.
     if copy and is_mounted_read_only(copy.parent) and not os.path.exists(copy):
         copy = None
     if copy is None or (first.level is Level.OK and not is_generated(path.read_text(errors="replace"))):

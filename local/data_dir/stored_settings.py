@@ -25,13 +25,17 @@ def write_settings(path: Path, settings: ClusterSettings) -> None:
     write_atomically(path, HEADER + text, mode=0o600 if secret_values(settings) else 0o644)
 
 
+def secrets_beside(data: Path) -> Path:
+    return data.parent / f"{data.name}.secrets"
+
+
 def secrets_path(data: Path, settings: ClusterSettings) -> Path:
     """Return the path for the secrets of a data directory: beside it if possible, and otherwise beside the root key."""
     root_key = root_key_path(settings.security.root_key_file)
     # The parent of a mount point may not last as long as the data, for example in a container.
     is_volume = data.is_mount() and os.access(next(filter(os.path.exists, root_key.parents)), os.W_OK)
     if os.access(data.parent, os.W_OK) and not is_volume:
-        return data.with_name(f"{data.name}.secrets")
+        return secrets_beside(data)
     return root_key.with_name(f"{data.name}-{hashlib.sha256(bytes(data)).hexdigest()[:12]}.secrets")
 
 

@@ -12,6 +12,7 @@ from pathlib import Path
 from local.base.errors import EXIT_USAGE, CommandError
 from local.data_dir.folder import ClusterFolder
 from local.data_dir.member_record import local_nodes
+from local.data_dir.stored_settings import secrets_beside
 from node.encryption.keys import FILE_NAME, check_store_keys
 from runtime.files import write_atomically
 from runtime.root_key import COPY_VARIABLE, VARIABLE, RootKey, RootKeyUnavailable, TwoCopies, root_key_path
@@ -43,7 +44,7 @@ def key_path(folder: ClusterFolder, settings: ClusterSettings | None) -> Path:
 
 
 def copy_beside(root: ClusterFolder) -> Path:
-    return root.path.parent / f"{root.path.name}.secrets" / "root.key"
+    return secrets_beside(root.path) / "root.key"
 
 
 def copy_path(folder: ClusterFolder, settings: ClusterSettings | None) -> Path | None:
