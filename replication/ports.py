@@ -131,6 +131,10 @@ class StateInstaller(Protocol):
         """Make the staged state the current one. The change is added to the write batch."""
         ...
 
+    def finish(self) -> None:
+        """Called after `commit`, once the batch also restarts the log. Only from now on may the batch be written."""
+        ...
+
     def abort(self) -> None:
         """Discard the staged state."""
         ...

@@ -50,7 +50,8 @@ class ChildBirths:
         # A later term of the parent could hide a recovery of the child, whose terms start at that of the split.
         child.confirmed_term = min(parent.confirmed_term, split.term)
         for stream_id, stream in parent.state.history.streams.items():
-            child.state.history.streams[stream_id].snapshot = stream.snapshot
+            if stream.snapshot is not None:
+                child.state.history.streams[stream_id].snapshot = stream.snapshot
         self._parts.host.journal_changed(split.child)
         self._parts.host.wake(split.child)
         log.info("partition_split", partition=parent_id, child=split.child, index=split.index)

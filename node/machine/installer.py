@@ -20,9 +20,10 @@ SwitchGeneration = Callable[[Generation, dict[bytes, bytes], int, int], None]
 class Installer:
     """Stages one snapshot. Implements replication.ports.StateInstaller."""
 
-    def __init__(self, staged: Generation, switch: SwitchGeneration) -> None:
+    def __init__(self, staged: Generation, switch: SwitchGeneration, finish: Callable[[], None]) -> None:
         self._staged = staged
         self._switch = switch
+        self._finish = finish
         self._hybrid_time = 0
         self._own_records: dict[bytes, bytes] = {}
         self._outbox: list[tuple[int, OutboxRecord]] = []
@@ -53,6 +54,9 @@ class Installer:
         """Load the staged generation and make it current, with the next write of the shared batch."""
         self._staged.load(self._own_records, self._outbox, self._requests, self._transactions)
         self._switch(self._staged, self._own_records, applied_index, self._hybrid_time)
+
+    def finish(self) -> None:
+        self._finish()
 
     def abort(self) -> None:
         self._staged.delete()

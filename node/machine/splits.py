@@ -1,7 +1,7 @@
 """Applies a Split entry: the partition keeps the lower part of its range, and its child starts with the upper part.
 
-The write batch must be empty. No row is copied. The child gets a copy of the partition's own records (table 0) and of
-each stream's shard record. Request ids, votes, the index outbox and stream records stay with the parent.
+The write batch must hold no rows, and no row is copied. The child gets a copy of the partition's own records (table 0)
+and of each stream's shard record. Request ids, votes, the index outbox and stream records stay with the parent.
 """
 
 from __future__ import annotations

@@ -73,6 +73,7 @@ class PartitionState:
         self._store = store
         self._shared = shared = shared or SharedPrefixes(store)
         self.births: Births | None = None
+        self._unstarted_children: list[log_pb2.Split] = []
         self.group_id = group_id
         self.is_deleted = False
         self.vector_blocks = ReplicaBlocks()
@@ -212,16 +213,22 @@ class PartitionState:
 
     def _split(self, split: log_pb2.Split) -> None:
         """Apply a split and write the batch at once, so that reads never see the new range with the old store."""
-        if not self.lineage.can_split_at(split.first_hash):
-            return
+        if self.lineage.can_split_at(split.first_hash):
+            self._begin_split(split)
+            self.write_batch_now()
+            self._start_children()
+
+    def _begin_split(self, split: log_pb2.Split) -> None:
         split.index, split.hybrid_time = self._index, self._hybrid_time
         self.vector_blocks.note_change()
-        births = self.births
-        creates_child = births is not None and births.begin(self.group_id, split)
+        creates_child = self.births is not None and self.births.begin(self.group_id, split)
         split_state(self._generation, self.history, self._shared, split, creates_child=creates_child)
-        self.write_batch_now()
-        if births is not None and creates_child:
-            births.finish(self.group_id, split)
+        if creates_child:
+            self._unstarted_children.append(split)
+
+    def _start_children(self) -> None:
+        while self.births is not None and self._unstarted_children:
+            self.births.finish(self.group_id, self._unstarted_children.pop(0))
 
     def _mark_encrypted(self, entry: log_pb2.LogEntry) -> None:
         """Mark the tables that the entry encrypts, and all other rows that belong to an encrypted table."""
@@ -277,6 +284,8 @@ class PartitionState:
         self.vector_blocks.note_change()
         self.history.release_snapshots()
         if self.lineage.is_shared:
+            self.flush()
+            self.write_batch_now()
             self._delete_generation()
         for start, end in ranges_around(self.group_id, self._shared.in_range_of(self.group_id)):
             for family in STATE_FAMILIES:
@@ -284,28 +293,37 @@ class PartitionState:
         self._store.delete(Family.META, self._applied_key)
 
     def _delete_generation(self) -> None:
-        if self.lineage.is_shared:
-            # Deleting this partition's part of a shared prefix scans the store, so the batch must be written first.
-            self.flush()
-            self.write_batch_now()
-            if self._shared.remove(self.group_id):
-                self._generation.delete_own_share()
-                return
-        self._generation.delete()
+        """The batch must hold no rows under a shared prefix, because this partition's part is found by a scan."""
+        if self.lineage.is_shared and self._shared.remove(self.group_id):
+            self._generation.delete_own_share()
+        else:
+            self._generation.delete()
 
     def begin_install(self) -> Installer:
         """Start staging a snapshot as the next generation."""
         number = self._shared.free_generation(self.group_id, self.generation + 1)
-        return Installer(Generation(self._store, self.group_id, number), self._switch_generation)
+        return Installer(Generation(self._store, self.group_id, number), self._switch_generation, self._finish_install)
+
+    def _finish_install(self) -> None:
+        if self._unstarted_children:
+            self.write_batch_now()
+            self._start_children()
 
     def _switch_generation(self, staged: Generation, own: dict[bytes, bytes], index: int, hybrid_time: int) -> None:
+        missed: list[log_pb2.Split] = []
         if self.births is not None:
             for split in staged.lineage.record.children:
-                must_split = self.births.catch_up(self.group_id, split, index)
+                if self.births.catch_up(self.group_id, split, index):
+                    missed.append(copy(split))
                 # A message may open the child later in this turn, and it then reads its rebuild mark from the store.
                 self.write_batch_now()
-                if must_split:
-                    self._split(copy(split))
+        if self.lineage.is_shared:
+            self.write_batch_now()
+        # These splits are not in the log. They share the batch of the switch, so that no crash preserves the old state
+        # with a range that its log cannot explain.
+        for split in missed:
+            if self.lineage.can_split_at(split.first_hash):
+                self._begin_split(split)
         self._delete_generation()
         self.vector_blocks.note_change()
         self._use_generation(staged, own)

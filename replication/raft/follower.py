@@ -318,6 +318,7 @@ class Follower:
             self._journal.reset(chunk.index, chunk.log_term, chunk.membership, chunk.log_checksum)
             self._members.follow_log()
             engine.skip_to(chunk.index)
+            installer.finish()
             self._snapshot_response = leader, self._acknowledge(leader, chunk.index)
 
     @property

@@ -67,6 +67,9 @@ class ListInstaller:
     def commit(self, applied_index: int) -> None:
         self._machine.applied, self._machine.applied_index = self._staged, applied_index
 
+    def finish(self) -> None:
+        """Do nothing: a list has no children to start."""
+
     def abort(self) -> None:
         self._staged.clear()
 

@@ -183,3 +183,35 @@ def test_installing_a_parent_snapshot_marks_the_child_partition_for_rebuild():
     behind.catch_up = inherit_mark
     stage_snapshot(source.states[1], behind.states[1]).commit(source.states[1].applied_index)
     assert read_mark(behind.store, 2) == 7
+
+
+@pytest.mark.parametrize("is_encrypted", [False, True])
+def test_a_crash_never_keeps_the_splits_that_a_snapshot_adds_without_the_snapshot(is_encrypted):
+    """Those splits are not in the replica's log, so its old state would differ from the others' at the same index."""
+    source, behind = Node(shares_rows=True), Node(shares_rows=True)
+    rows = log_pb2.LogEntry(version=ENCRYPTION_ENTRY_VERSION if is_encrypted else TRANSACTION_ENTRY_VERSION)
+    if is_encrypted:
+        rows.encrypt_tables.add(table_id=1, partition_key_type=catalog_pb2.KEY_S)
+    rows.mutations.extend(log_pb2.Mutation(table_id=1, key=key, item=b"note") for key in KEYS)
+    for node in (source, behind):
+        node.apply(1, rows)
+    for child, first, end in ((2, KEYS[16][:16], b""), (3, KEYS[8][:16], KEYS[16][:16])):
+        split = log_pb2.Split(child=child, first_hash=first, end=end, parent_first_hash=bytes(16))
+        source.apply(1, log_pb2.LogEntry(version=SPLIT_ENTRY_VERSION, split=split))
+    behind.disk.sync()
+    behind.catch_up = lambda *_: True
+
+    installer = stage_snapshot(source.states[1], behind.states[1])
+    installer.commit(source.states[1].applied_index)
+    installer.finish()
+
+    assert behind.snapshots() == source.snapshots()
+    disk, outcomes = behind.disk, set()
+    for batches_kept in range(10):
+        behind.disk = disk.crash(batches_kept)
+        stored = [one for one in (1, 2, 3) if behind.disk.get(Family.META, keyspace.applied_key(one))]
+        behind.states = dict.fromkeys(stored)
+        behind.restart()
+        counts = tuple(len(list(state.rows_after(1, b""))) for state in behind.states.values())
+        outcomes.add((behind.states[1].applied_index, counts))
+    assert outcomes == {(2, (24,)), (4, (8, 8, 8))}
