@@ -1,5 +1,7 @@
 """Recovery from disks that lost synced writes, combined with moves, splits and point-in-time recovery."""
 
+from unittest.mock import Mock
+
 import pytest
 from moving_support import GROUP, TABLE_ID, MovingCluster, RecordingSession
 from test_node_splits import (
@@ -20,9 +22,13 @@ from test_node_splits import (
 
 from node.machine.entries import STREAM_ENTRY_VERSION
 from node.splitting.duties import start_splits
+from node.storage import keyspace
 from node.storage.identity import claim
 from node.storage.in_memory import MemoryStore
+from replication.log.group_records import stored_groups
+from replication.log.journal import GroupJournal
 from replication.membership import first_membership
+from replication.ports import Family
 from replication.raft.recovery import INDEXES_SKIPPED
 from topology.catalog.state_machine import CatalogState
 from topology.placement.splits import child_at, middle_of
@@ -363,6 +369,29 @@ def test_child_partition_is_recovered_from_its_parent_if_all_disks_lose_the_spli
     assert (cluster.read(LOW), read_child(cluster)) == ("low", b"high")
     assert child_leader(cluster).group(CHILD).journal.missing_since_ms
     assert send_operation(cluster, cluster.wait_leader(), GROUP, data_pb2.GET_STRONG, HIGH).status == data_pb2.MOVED
+
+
+def test_child_recovered_from_its_parent_is_stored_in_one_batch_with_the_parents_snapshot(cluster, monkeypatch):
+    before = disks_with_lost_tail(cluster, *FIRST_NODES)
+    start_split(cluster)
+    assert read_child(cluster) == b"high"
+    record_split(cluster, "n1")
+    move(cluster)
+    disk, write_batch, seen = before["n1"], MemoryStore.write_batch, set()
+
+    def note_what_a_crash_would_keep(store):
+        is_written = write_batch(store)
+        if store is disk:
+            applied = keyspace.decode_applied(disk.get(Family.META, keyspace.applied_key(GROUP)))
+            journal = GroupJournal(disk, Mock(), GROUP, (), Mock())
+            is_installed = applied.applied_index > INDEXES_SKIPPED, journal.first_index > INDEXES_SKIPPED
+            seen.add((CHILD in stored_groups(disk), *is_installed))
+        return is_written
+
+    monkeypatch.setattr(MemoryStore, "write_batch", note_what_a_crash_would_keep)
+    restart_with(cluster, before)
+    assert read_child(cluster) == b"high"
+    assert seen == {(False, False, False), (True, True, True)}
 
 
 def test_child_recovered_from_its_parent_prefers_the_log_with_the_later_term(cluster):
