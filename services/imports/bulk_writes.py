@@ -52,7 +52,7 @@ def target_table(context: Context, spec: Json) -> TableInfo:
 
 
 class BatchWriter:
-    """Writes one batch, and reports rejected records as faults. With `is_retry`, part of it may be written already."""
+    """Writes one batch, and reports rejected records as faults. Those not in `unsent` may be written already."""
 
     def __init__(self, context: Context, lease: Lease, output: BulkOutput, batch: Batch, unsent: Iterable[int]) -> None:
         self.written = 0
@@ -121,7 +121,8 @@ class BatchWriter:
             self._lease.job.progress["problem"] = error.message
             in_doubt = in_doubt or error.code == "InternalServerError"
             if self._lease.stopping.is_set():
-                self.unsent.update(() if in_doubt else (number,))
+                if not in_doubt:
+                    self.unsent.add(number)
                 raise Stopped
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, RETRY_S_MAX)
