@@ -120,10 +120,10 @@ def make_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[
 
     with ExitStack() as stack:
 
-        def make(**options: Any) -> LocalCluster:
+        def make(folder: Path | None = None, **options: Any) -> LocalCluster:
             overrides = dict(options.pop("overrides", None) or {})
             overrides["capacity"] = RARE_SAVES | overrides.get("capacity", {})
-            cluster = LocalCluster(tmp_path_factory.mktemp("cluster"), overrides=overrides, **options)
+            cluster = LocalCluster(folder or tmp_path_factory.mktemp("cluster"), overrides=overrides, **options)
             stack.callback(cluster.close)
             cluster.start()
             return cluster

@@ -15,6 +15,7 @@ from refusals import refused
 from table_builder import GlobalIndex, create_table, provisioned, table_definition
 
 from local.clients.frequent_probe import FrequentProbe
+from local.data_dir import temporary
 from local.data_dir.folder import ClusterFolder
 from local.reset.resetter import INTACT_ITEMS_MIN, Resetter
 from local.seed.reading import read_seed
@@ -35,10 +36,12 @@ RICH = table_definition("rich", "pk", GlobalIndex("by-owner", "owner"), StreamSp
 
 
 @pytest.fixture(scope="module")
-def cluster(make_cluster: Callable[..., LocalCluster]) -> LocalCluster:
-    return make_cluster(
-        overrides={"partitions": {"count": 2}, "durability": "os", "fault_injection": {"enabled": True}}
-    )
+def cluster(make_cluster: Callable[..., LocalCluster], tmp_path_factory: pytest.TempPathFactory) -> LocalCluster:
+    """A temporary cluster, because no other empties tables in one step or overlaps a reset with requests."""
+    folder = tmp_path_factory.mktemp("cluster") / f"{temporary.PREFIX}restore"
+    overrides = {"partitions": {"count": 2}, "durability": "os", "fault_injection": {"enabled": True}}
+    with temporary.create(folder):
+        return make_cluster(folder, overrides=overrides)
 
 
 @pytest.fixture
