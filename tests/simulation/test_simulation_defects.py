@@ -119,7 +119,7 @@ DEFECTS = [
         loads=_INDEXES,
         overrides=_ONE_STEP,
         found_as="differs from the items",
-        first_seed=30,
+        first_seed=48,
     ),
     Defect(defect=end_backfills_after_the_first_step, loads=_INDEXES, found_as="is filled and differs from the items"),
     Defect(
