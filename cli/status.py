@@ -57,8 +57,8 @@ from topology.base.addresses import is_loopback
 from topology.settings.certificates import operator_certificates
 from topology.settings.cluster import ClusterSettings
 from topology.status.faults import DOWN
+from topology.status.lost_writes import recovery_problems
 from topology.status.problems import hung_disk_problems, link_problems, space_problems
-from topology.status.recovery import recovery_problems
 from topology.status.slow_parts import slow_problems
 from topology.status.waiting import waiting_jobs, waiting_lines
 from wire.http2.client import TLS_ERROR

@@ -1,1 +1,1 @@
-"""Keeps `python -m load` working. The load generator is in testbed/load."""
+"""The load tester behind `trizone load`. See OVERVIEW.md."""

@@ -27,13 +27,14 @@ from router.rpc.server import RpcServer
 from router.rpc.standard_services import Health
 from runtime.clock import SystemClock
 from runtime.tasks import TaskOwner
-from server.core import RouterCore, region_hello
+from server.core import region_hello
 from services.interception.holdback import Holdback
 from services.interception.injector import Injector
 from services.interception.log import RequestLog
 from services.interception.rules import error_rate_rules
 from services.jobs.barrier import BehindBarrier
 from services.jobs.feature import RestHandler
+from services.router_core import RouterCore
 from topology.base.addresses import join_address
 from topology.settings.cluster import ClusterSettings, RouterSettings
 from topology.settings.security import PrivateLink

@@ -9,7 +9,6 @@ from __future__ import annotations
 import random
 import uuid
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
@@ -49,30 +48,11 @@ from services.global_tables.strong.port import StrongPort
 from services.jobs.cluster import Cluster
 from services.jobs.task_runner import TaskRunner
 from services.kms.names import is_managed_key
+from services.router_core import RouterCore
 from topology.settings.account import qualified
 from topology.settings.cluster import ClusterSettings
 from wire.regions_pb2 import RegionHello
 from wire.services import OpenPipeChannel, open_pipe_channel
-
-
-@dataclass(frozen=True, slots=True)
-class RouterCore:
-    copy: CatalogCopy
-    reader: CatalogReader
-    counts: Counts
-    dispatcher: Dispatcher
-    operations: Operations
-    # The memory budget for large requests.
-    memory: MemoryBudget
-    write_check: WriteCheck
-    # Keyed by "write" and "read".
-    transactions: Mapping[str, TransactionCounts]
-    cluster: Cluster
-
-    @property
-    def authorizer(self) -> Authorizer:
-        """Checks permissions, also for requests that are not DynamoDB operations."""
-        return self.cluster.authorizer
 
 
 def _request_budget(memory_bytes: int) -> MemoryBudget:

@@ -36,10 +36,11 @@ from runtime.open_files import allow_open_files
 from runtime.stopping import StopRequest
 from runtime.system.memory import process_memory_bytes
 from runtime.tasks import TaskOwner
-from server.core import RouterCore, build_core
+from server.core import build_core
 from services.archive.locations import stores_of
 from services.capacity.recorder import Recorder
 from services.kms.labels import LabelFollower
+from services.router_core import RouterCore
 from topology.settings.cluster import ClusterSettings
 from topology.settings.dax import CacheNodeSettings
 from wire import services

@@ -12,11 +12,11 @@ from pathlib import Path
 
 import uvloop
 
+from console.router_console import RouterIdentity
 from router.access.files import UnusableFile
 from runtime import logs
 from runtime.fault_token import MissingFaultToken, read_token
 from runtime.stopping import exiting_without
-from server.admin.console import RouterIdentity
 from server.cluster_files import CLUSTER_ID_FILE, add_process_options, load_cluster
 from server.node_file import NodeOptions
 from server.router_process import run

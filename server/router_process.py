@@ -16,6 +16,7 @@ from functools import partial
 
 from prometheus_client import CollectorRegistry, GCCollector, PlatformCollector, ProcessCollector
 
+from console.router_console import RouterConsole, RouterIdentity, serve
 from router import limits
 from router.access.files import AccessFiles, UnusableFile
 from router.access.metrics import AccessCollector
@@ -31,9 +32,8 @@ from runtime.stopping import StopRequest
 from runtime.system.memory import process_memory_bytes
 from runtime.tasks import TaskOwner
 from server import features, take_over
-from server.admin.console import RouterConsole, RouterIdentity, serve
 from server.client_ports import ClientPorts, PortBuilder, interception_of
-from server.core import RouterCore, build_core
+from server.core import build_core
 from services.archive.locations import stores_of
 from services.auto_scaling.scaler import Scaler
 from services.capacity.recorder import Recorder
@@ -44,6 +44,7 @@ from services.interception.injector import Injector
 from services.interception.log import RequestLog
 from services.jobs.supervisor import WorkerSupervisor
 from services.kms.labels import LabelFollower
+from services.router_core import RouterCore
 from topology.settings.certificates import certificates_of
 from topology.settings.cluster import ClusterSettings
 

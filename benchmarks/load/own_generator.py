@@ -35,10 +35,10 @@ from benchmarks.load.requests import (
     wire_requests,
 )
 from benchmarks.load.runs import RateRun, Run, summarise
+from load.keys import Zipfian
 from runtime.clock import SystemClock
 from runtime.garbage import tune_allocator_for_tls
 from runtime.pacing import Pacer
-from testbed.load.keys import Zipfian
 
 CONNECT_TIMEOUT_S = 10.0
 # How long to wait for outstanding responses after the run. It exceeds a router's operation_ms.

@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 from random import Random
 from typing import Protocol
 
-from testbed.load.keys import Chooser, Uniform
+from load.keys import Chooser, Uniform
 
 # Means that no request is due yet. It is compared by identity.
 IDLE = b""

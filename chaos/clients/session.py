@@ -17,12 +17,12 @@ from access.signing import Credentials
 from chaos.clients.log import CallOutcome, ClientLog, Operation
 from chaos.clients.placement import keys_for_partitions, partition_of_key
 from dynamo.throttling import THROTTLING_CODES
+from load.throttling import throttling_reason
 from router.http.authorization import DEFAULT_REGION
 from testbed.harness.connection import Lost, Pool, Reply, Routers, Unsent, short_reason
 from testbed.harness.http import request_bytes
 from testbed.histories import stream_writer
 from testbed.histories.records import Outcome
-from testbed.load.throttling import throttling_reason
 
 TABLE = "chaos"
 TRACE_HEADER = "x-trizone-trace: 1\r\n"

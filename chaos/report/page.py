@@ -12,9 +12,9 @@ from chaos.report import application, figures, regions
 from chaos.report.titles import error_title, limit_text, title_of
 from chaos.result import APPLICATION, STORED_NAMES, FaultSpan, Gap, RunResult
 from chaos.splits import AROUND_S
+from load.result import latency_text
 from runtime.plurals import listed
 from testbed.histories.percentiles import percentile
-from testbed.load.result import latency_text
 from testbed.reports.page import draw
 from testbed.reports.timeline import COLORS
 

@@ -12,12 +12,12 @@ from chaos.result import Sample, Total, Verdict
 from chaos.targets.base import TargetError
 from chaos.targets.local import LocalTarget
 from chaos.traffic.base import POLL_INTERVAL_S, Traffic
+from load import saved
+from load.planning import access_of, endpoints_of
+from load.result import ALL, LoadResult
+from load.runner import LoadPlan, Run, RunFailed, now
 from local.data_dir.folder import ClusterFolder
 from router.http.authorization import DEFAULT_REGION
-from testbed.load import saved
-from testbed.load.planning import access_of, endpoints_of
-from testbed.load.result import ALL, LoadResult
-from testbed.load.runner import LoadPlan, Run, RunFailed, now
 
 # A light closed loop, which leaves processor time for the probes. The target deletes the table after healing.
 light_plan = partial(

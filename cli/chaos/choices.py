@@ -18,12 +18,12 @@ from chaos.traffic.application import Application
 from chaos.traffic.base import Traffic
 from chaos.traffic.load_test import LoadTest, light_plan
 from deploy.project import SETTINGS_FILE
+from load.planning import workload_of
 from local.base.errors import EXIT_USAGE, CommandError, unknown_choice
 from local.base.invocation import TRIZONE, option
 from local.data_dir.folder import ClusterFolder, default_folder
 from local.seed.reading import read_seed
 from local.temporary.command import require_program
-from testbed.load.planning import workload_of
 from topology.settings.cluster import load_settings
 
 TARGETS = ("local", "compose", "running")

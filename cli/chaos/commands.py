@@ -1,4 +1,4 @@
-"""`trizone chaos`: list scenarios, run one, and show a saved result. `python -m chaos` runs the same commands.
+"""`trizone chaos`: list scenarios, run one, and show a saved result.
 
 The exit code is 0 if all checks passed, 1 if any did not or the result could not be saved, and 2 for invalid usage.
 """

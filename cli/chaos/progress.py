@@ -19,9 +19,9 @@ from chaos.result import Event, RunResult
 from chaos.runner import WARM_UP_S, RunProgress
 from chaos.traffic.attempts import LISTED_MAX
 from cli.console import out, say, show
+from load.result import latency_text
 from local.base.text_tables import FittedTable
 from testbed.histories.percentiles import percentile
-from testbed.load.result import latency_text
 from testbed.reports.timeline import lane_name
 
 WINDOW_S = 2.0

@@ -12,7 +12,7 @@ from cli.inspection.names import Names
 from dynamo.keys import PARTITION_HASH_BYTES
 from local.clients.replica_comparison import DIFFERENCES_MAX, Comparison, Difference, PartitionComparison
 from node.storage.keyspace import OWN_RECORDS, STREAMS
-from topology.status.recovery import Command
+from topology.status.lost_writes import Command
 
 DIFFERENCES_SHOWN = 20
 _TABLE_BYTES = len(OWN_RECORDS)

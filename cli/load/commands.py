@@ -1,4 +1,4 @@
-"""`trizone load`: run, list, compare and report load tests. `python -m load` runs the same commands.
+"""`trizone load`: run, list, compare and report load tests.
 
 The exit code is 0 if the load ran to its end and verification found nothing wrong, 1 if not, and 2 for invalid usage.
 """
@@ -52,6 +52,14 @@ from cli.load.progress import LoadDisplay
 from cli.options import DataOption, JsonOption
 from cli.region_option import region_in
 from cli.report_folder import cannot_save, make_report_folder
+from load import result as results
+from load import saved, workload
+from load.compare import compare
+from load.drivers import VIAS
+from load.planning import access_of, endpoints_of, result_of, with_overrides, workload_of
+from load.report import render_comparison
+from load.result import LoadResult
+from load.runner import LoadPlan, Run, RunFailed
 from local.base.errors import EXIT_FAILED, EXIT_INTERRUPTED, CommandError, InterruptedByUser, unknown_choice
 from local.base.invocation import TRIZONE
 from local.base.processes import usable_cores
@@ -59,14 +67,6 @@ from local.base.text_tables import FittedTable
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from runtime.files import write_atomically
 from runtime.open_files import raise_open_files
-from testbed.load import result as results
-from testbed.load import saved, workload
-from testbed.load.compare import compare
-from testbed.load.drivers import VIAS
-from testbed.load.planning import access_of, endpoints_of, result_of, with_overrides, workload_of
-from testbed.load.report import render_comparison
-from testbed.load.result import LoadResult
-from testbed.load.runner import LoadPlan, Run, RunFailed
 
 # Open files in addition to the connection from each client to each endpoint.
 OTHER_OPEN_FILES = 1024

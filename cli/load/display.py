@@ -8,11 +8,11 @@ from __future__ import annotations
 from pathlib import Path
 
 from cli.console import out, say, show
+from load import saved
+from load.compare import Comparison
+from load.result import NOT_SENT, KindTotal, LoadResult, error_rows, latency_text
 from local.base.text_tables import FittedTable
 from runtime.plurals import counted
-from testbed.load import saved
-from testbed.load.compare import Comparison
-from testbed.load.result import NOT_SENT, KindTotal, LoadResult, error_rows, latency_text
 
 ERRORS_SHOWN, FAULTS_SHOWN = 10, 5
 SIGNIFICANCE_TEXTS = {True: "[bold]yes[/]", False: "no", None: "runs too short"}

@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from testbed.load.workload import RECORDS_MAX
+from load.workload import RECORDS_MAX
 
 CLIENTS_MAX, WORKERS_MAX = 10_000, 256
 # The duration is limited because a result stores and plots a row for each second and operation.

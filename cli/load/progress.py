@@ -15,10 +15,10 @@ from rich.text import Text
 
 from cli.console import show
 from cli.load.display import optional_cells
+from load.result import KindTotal, latency_text
+from load.runner import Run, now
+from load.totals import kind_total
 from local.base.text_tables import FittedTable
-from testbed.load.result import KindTotal, latency_text
-from testbed.load.runner import Run, now
-from testbed.load.totals import kind_total
 
 REFRESHES_PER_S = 4
 # The display covers this many of the most recent complete seconds.

@@ -15,7 +15,7 @@ from runtime.plurals import listed
 from topology.placement.partition_tree import CAUSES, branches
 from topology.status import node_progress
 from topology.status.health import describe_partitions
-from topology.status.recovery import loss_time
+from topology.status.lost_writes import loss_time
 from wire.channels import TIMED_OUT
 from wire.router_health import SLOW_RESPONSES
 

@@ -37,7 +37,7 @@ from runtime.root_key import COPY_VARIABLE
 from runtime.root_key import VARIABLE as ROOT_KEY_VARIABLE
 from topology.settings.certificates import operator_certificates
 from topology.settings.cluster import ClusterSettings, NodeSettings
-from topology.status.recovery import awaiting_founders, recovery_problems
+from topology.status.lost_writes import awaiting_founders, recovery_problems
 
 START_TIMEOUT_S = 60.0
 POLL_INTERVAL_S = 0.04

@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 from typing import Final
 
-from node.background.tables import TableDaemon
+from node.background.control_loop import ControlLoop
 from node.hosting.host import NodeHost
 from node.membership.planner import refusal
 from runtime.clock import Clock
@@ -25,13 +25,13 @@ STALL_S_MAX: Final = 15.0
 _CHECK_S: Final = 0.2
 
 
-async def leave(host: NodeHost, tables: TableDaemon, clock: Clock, stop: asyncio.Event) -> None:
+async def leave(host: NodeHost, control: ControlLoop, clock: Clock, stop: asyncio.Event) -> None:
     """Request this node's removal. Return once `stop` is set (by the removal or a signal), or the removal fails."""
     log.info("node_leaves")
     began_at = moving_at = clock.monotonic()
     change = catalog_pb2.ChangeNode(node_id=host.settings.node_id, change=catalog_pb2.REMOVE_NODE)
-    tables.membership.wants_to_leave = True
-    tables.changed()
+    control.membership.wants_to_leave = True
+    control.changed()
     while not stop.is_set():
         reason = refusal(host.catalog, catalog_pb2.CatalogCommand(change_node=change)) if host.catalog else ""
         now = clock.monotonic()
@@ -39,7 +39,7 @@ async def leave(host: NodeHost, tables: TableDaemon, clock: Clock, stop: asyncio
             moving_at = now
         if now - moving_at > STALL_S_MAX:
             reason = "no running node can take over its replicas, or their moves have stalled"
-        if now - max(began_at, tables.confirmed_at) > STALL_S_MAX:
+        if now - max(began_at, control.confirmed_at) > STALL_S_MAX:
             reason = "the catalog has no leader"
         if reason:
             log.error("node_cannot_leave", reason=reason)

@@ -1,6 +1,6 @@
 """Moves replicas, step by step, to the nodes that the catalog assigns. Each partition's leader does this for its group.
 
-node.background.move_steps chooses each step, and node.background.tables reports the finished move to the catalog.
+node.background.move_steps chooses each step, and node.background.control_loop reports the finished move to the catalog.
 Invariants: a move depends on no state that a crash could lose. After becoming a partition's leader, a node takes no
 step until the catalog's leader has confirmed that the node's copy of the catalog is current. With a stale copy, the
 node would undo the previous leader's move.

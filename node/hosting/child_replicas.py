@@ -13,7 +13,7 @@ from node.hosting.replica_registry import NodeParts, Replicas
 from node.machine.entries import SPLIT_ENTRY_START
 from replication.log.child_groups import can_create_group, create_group, inherit_mark
 from replication.log.records import FIRST_POSITION, REGULAR
-from replication.raft.recovery import INDEXES_SKIPPED, TERMS_SKIPPED
+from replication.raft.quorum_loss import INDEXES_SKIPPED, TERMS_SKIPPED
 from replication.raft.replica import RaftReplica
 from runtime.logs import get_logger
 from wire import log_pb2

@@ -18,7 +18,7 @@ from node.hosting.replica import Replica
 from node.hosting.replica_registry import NodeParts, Replicas
 from replication.log.child_groups import can_create_group, inherit_mark
 from replication.messages import Kind, Message
-from replication.raft.recovery import INDEXES_SKIPPED, TERMS_SKIPPED
+from replication.raft.quorum_loss import INDEXES_SKIPPED, TERMS_SKIPPED
 from replication.raft.replica import RaftReplica
 from runtime.logs import get_logger
 

@@ -27,7 +27,7 @@ from node.reads.range_slices import RangeSlices
 from node.sessions.expiry import ExpiryDone, ExpirySession
 from node.sessions.partner import PartnerSession
 from node.sessions.router import RouterSession
-from replication.raft.recovery import TERMS_SKIPPED
+from replication.raft.quorum_loss import TERMS_SKIPPED
 from replication.raft.replica import RaftReplica
 from runtime.hybrid_clock import HybridClock
 from topology.placement.assignment import CATALOG_PARTITION

@@ -25,13 +25,13 @@ from node.evaluation.split_ranges import is_moved, must_ask_parent
 from node.evaluation.writes import Decision
 from node.indexing.pace import IndexPace
 from node.indexing.partition_map import ClusterView
+from node.leader.abandoned_transactions import TransactionRecovery
 from node.leader.admission import OrderKey, WriteGroup, WriteQueue, order_key
 from node.leader.evaluator import Deferred, Evaluator
 from node.leader.handlers import HANDLERS
 from node.leader.indexes import IndexLeader, ProposeOwn
 from node.leader.pending import PendingValues
 from node.leader.proposals import EntryCallback, Proposal, Proposals
-from node.leader.recovery import TransactionRecovery
 from node.leader.splits import SplitLeader
 from node.leader.transaction_handlers import read_together
 from node.leader.transactions import Transactions

@@ -69,7 +69,7 @@ class Transactions:
         self._open_bytes = 0
         # The request digest by idempotency token key, for the open transactions whose token this partition stores.
         self._claims: dict[bytes, bytes] = {}
-        # The ids of newly opened transactions, until node.leader.recovery takes them.
+        # The ids of newly opened transactions, until node.leader.abandoned_transactions takes them.
         self.opened: list[bytes] = []
         # While a split is waiting, its first hash. New multi-partition transactions may lock nothing at or above it.
         self.closed_from = b""

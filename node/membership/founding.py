@@ -30,7 +30,7 @@ from runtime.logs import get_logger
 from topology.base.ring import PARTITIONS_MAX
 from topology.settings.certificates import certificates_of
 from topology.settings.cluster import ClusterSettings, NodeSettings
-from topology.status.recovery import awaiting_founders
+from topology.status.lost_writes import awaiting_founders
 from wire import data_pb2, services
 from wire.http2.server import PipeServer
 from wire.http2.unary import UnaryChannel

@@ -15,8 +15,8 @@ from typing import Any
 import grpc
 import grpc.aio
 
+from node.background.control_loop import ControlLoop
 from node.background.expiry import FORCED_PAUSE_S, ExpirySweeper
-from node.background.tables import TableDaemon
 from node.faults.injector import FaultInjector
 from node.hosting.host import NodeHost
 from node.hosting.own_entries import commit_own
@@ -58,7 +58,7 @@ class NodeService:
     def __init__(
         self,
         host: NodeHost,
-        tables: TableDaemon,
+        control: ControlLoop,
         sweeper: ExpirySweeper,
         *,
         az: str,
@@ -79,8 +79,8 @@ class NodeService:
         `damage` describes store damage found at startup. `settings_json` is sent to joining nodes.
         """
         self._host = host
-        self._tables = tables
-        self._load = tables.split_watch.meter
+        self._control = control
+        self._load = control.split_watch.meter
         self._sweeper = sweeper
         self._az = az
         self._cluster_id = cluster_id
@@ -159,7 +159,7 @@ class NodeService:
         session.process_id = first.hello.process_id
         session.stream = first.hello.stream
         session.level = first.hello.level
-        session.is_only_router = partial(self._tables.is_only_router, session.router_id)
+        session.is_only_router = partial(self._control.is_only_router, session.router_id)
         yield data_pb2.NodeFrame(hello=node_hello, hybrid_time=self._host.hybrid_clock.reading())
         log.info("router_connected", router=session.router_id, az=first.hello.az)
         stream = direct.stream_of(frames)
@@ -181,7 +181,7 @@ class NodeService:
         finally:
             reader.cancel()
             self._host.session_closed(session)
-            self._tables.changed()
+            self._control.changed()
             log.info("router_disconnected", router=session.router_id)
 
     def _stamp(self, session: RouterSession, frame: data_pb2.NodeFrame) -> bool:
@@ -217,7 +217,7 @@ class NodeService:
 
     def _take(self, session: RouterSession, frame: data_pb2.RouterFrame) -> None:
         if frame.catalog_version > session.catalog_version:
-            self._tables.router_advanced(session.catalog_version, frame.catalog_version)
+            self._control.router_advanced(session.catalog_version, frame.catalog_version)
             session.catalog_version = frame.catalog_version
         if frame.wants_whole_catalog:
             self._host.resend_catalog(session)
@@ -279,7 +279,7 @@ class NodeService:
             settings_json=self._settings_json if with_settings else b"",
             founders_met=sorted(host.directory.founders_met),
             first_directories=self._first_directories,
-            encryption=self._tables.encryption.status(),
+            encryption=self._control.encryption.status(),
             throttling=host.catalog.throttling if host.catalog is not None else (),
             diverged=host.diverged.found,
         )
@@ -292,7 +292,7 @@ class NodeService:
             status.slow_disk_s_left = math.ceil(host.slow_disk_s_left)
         # A router's newest stream is its current one.
         detours = {session.router_id: session.via for session in host.sessions if not session.is_outdated}
-        status.detours.update({name: via for name, via in (detours | self._tables.detours.via).items() if via})
+        status.detours.update({name: via for name, via in (detours | self._control.detours.via).items() if via})
         self._add_replicas(status)
         return status
 
@@ -328,11 +328,11 @@ class NodeService:
                 disagrees_with=sorted(partition.group.checks.disagreeing),
                 awaits_catalog=partition.awaits_catalog,
             )
-        self._tables.split_watch.describe(status.replicas)
+        self._control.split_watch.describe(status.replicas)
 
     def _copies(self, group_id: int) -> list[data_pb2.CopyProgress]:
         sending = self._host.group(group_id).snapshot_progress()
-        keys = self._tables.membership.sizes().get(group_id, Size()).keys if sending else 0
+        keys = self._control.membership.sizes().get(group_id, Size()).keys if sending else 0
         return [
             data_pb2.CopyProgress(node_id=peer, sent_bytes=sent_bytes, percent=min(99, 100 * pairs // max(1, keys)))
             for peer, (sent_bytes, pairs) in sending.items()
@@ -378,7 +378,7 @@ class NodeService:
         command = catalog_pb2.CatalogCommand()
         command.set_index_delay.index_delay_ms = request.index_delay_ms
         await self._commit(command, context)
-        await self._until_served(self._tables.notable_version)
+        await self._until_served(self._control.notable_version)
         return data_pb2.IndexDelayReply(accepted=True)
 
     async def tune(
@@ -399,7 +399,7 @@ class NodeService:
         if not self._leads_catalog():
             return data_pb2.TuneReply(accepted=False, leader=self._catalog_leader())
         await self._commit(command, context)
-        await self._until_served(self._tables.notable_version)
+        await self._until_served(self._control.notable_version)
         return data_pb2.TuneReply(accepted=True)
 
     async def move(
@@ -432,7 +432,7 @@ class NodeService:
         if not self._leads_catalog() or catalog is None:
             return data_pb2.FinishUpgradeReply(accepted=False, leader=self._catalog_leader())
         if catalog.level < LEVEL:
-            behind = self._tables.processes_behind(request.without)
+            behind = self._control.processes_behind(request.without)
             if behind:
                 return data_pb2.FinishUpgradeReply(accepted=False, reason=", ".join(behind), level=catalog.level)
             await self._commit(catalog_pb2.CatalogCommand(set_level=catalog_pb2.SetLevel(level=LEVEL)), context)
@@ -456,14 +456,14 @@ class NodeService:
     async def _until_served(self, version: int) -> None:
         """Wait until every live node and router has catalog `version`, or for SERVED_S in case a process died."""
         for _ in range(int(SERVED_S / _STEP_S)):
-            if self._tables.served_version() >= version:
+            if self._control.served_version() >= version:
                 return
             await asyncio.sleep(_STEP_S)
 
     async def report(
         self, request: data_pb2.NodeReport, _context: grpc.aio.ServicerContext[Any, Any]
     ) -> data_pb2.NodeReportReply:
-        return self._tables.take_report(request)
+        return self._control.take_report(request)
 
 
 # The timeouts for an operator's leadership transfer and for a catalog to reach all nodes, and the poll interval.

@@ -18,11 +18,11 @@ import grpc.aio
 from prometheus_client import CollectorRegistry, ProcessCollector
 
 from node.background.compaction import keep_compacting
+from node.background.control_loop import ControlLoop
 from node.background.expiry import ExpirySweeper
 from node.background.leaders import LeaderDaemon
 from node.background.leaving import leave
 from node.background.replica_mover import ReplicaDaemon
-from node.background.tables import TableDaemon
 from node.base.counters import NodeMetrics
 from node.base.disk_space import has_free_space
 from node.base.interfaces import HostSettings
@@ -171,14 +171,14 @@ class NodeProcess:
         self.host.space.gauge = gauge_of(store, start.folder)
         self._compactor = Compactor(store, self.host.space, SystemClock.monotonic)
         self._relay = self._create_relay()
-        self.tables = self._create_table_daemon(encrypted)
+        self.control = self._create_control_loop(encrypted)
         self.replicas = ReplicaDaemon(
-            self.host, clock, lambda: self.tables.confirmed_at, self.tables.changed, self._readiness.routers_reach
+            self.host, clock, lambda: self.control.confirmed_at, self.control.changed, self._readiness.routers_reach
         )
         self.sweeper = ExpirySweeper(self.host, clock, settings.background.ttl_sweep_interval_ms / 1000)
         self.service = NodeService(
             self.host,
-            self.tables,
+            self.control,
             self.sweeper,
             az=node.az,
             cluster_id=start.cluster_id,
@@ -239,15 +239,15 @@ class NodeProcess:
             self._tasks,
         )
 
-    def _create_table_daemon(self, encrypted: EncryptedStore) -> TableDaemon:
+    def _create_control_loop(self, encrypted: EncryptedStore) -> ControlLoop:
         host, clock = self.host, self._clock
         disk = Disk(functools.partial(estimate, self.store), host.space.spare_bytes)
         purger = FilePurger(self.store, self.start.folder, self._compactor)
         upkeep = EncryptionUpkeep(host, encrypted, purger, asyncio.to_thread, self._tasks)
         detours, open_channel = self._relay.detours, self._open_channel
         if self.faults is None:
-            return TableDaemon(host, clock, upkeep, detours, open_channel, disk=disk)
-        return TableDaemon(host, clock, upkeep, detours, open_channel, self.faults.links.dial_report, disk=disk)
+            return ControlLoop(host, clock, upkeep, detours, open_channel, disk=disk)
+        return ControlLoop(host, clock, upkeep, detours, open_channel, self.faults.links.dial_report, disk=disk)
 
     def _create_relay(self) -> NodeRelay:
         parts = self.host, self.start.cluster_id, self._directories, self._clock, self._open_channel, self._tasks
@@ -335,11 +335,11 @@ class NodeProcess:
         self.host.directory.on_changed = self._follow_directory
         self._follow_directory()
         owner.start("detours", self._relay.detours.run())
-        owner.start("tables", self.tables.run())
+        owner.start("control", self.control.run())
         owner.start("leaders", self.leaders.run())
         owner.start("replicas", self.replicas.run())
         owner.start("expiry", self.sweeper.run())
-        owner.start("split-watch", self.tables.split_watch.run(this_machine(), self.store))
+        owner.start("split-watch", self.control.split_watch.run(this_machine(), self.store))
         owner.start("compaction", keep_compacting(self.store, self._compactor, self.host, SystemClock.monotonic))
         HostTimer(self.host, asyncio.get_running_loop().call_later)
         stop = self._stopping
@@ -357,7 +357,7 @@ class NodeProcess:
         await stop.wait()
         if self.start.leaves and not self.host.directory.is_removed:
             stop.clear()
-            await leave(self.host, self.tables, self._clock, stop)
+            await leave(self.host, self.control, self._clock, stop)
         log.info("node_drains")
         if self.faults is not None:
             self.faults.close()

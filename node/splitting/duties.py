@@ -1,6 +1,6 @@
 """Starts the splits that the catalog has planned, and reports the splits that have happened.
 
-Driven by node.background.tables. Invariant: everything is derived from the catalog and from applied entries, so a new
+Driven by node.background.control_loop. Invariant: everything is derived from the catalog and from applied entries, so a new
 leader continues where its predecessor stopped.
 """
 
@@ -20,7 +20,7 @@ def next_split(
     catalog: catalog_pb2.Catalog, partition: catalog_pb2.Partition, lineage: Lineage
 ) -> log_pb2.Split | None:
     """Return the partition's next split: the first that the catalog lists and the partition has not applied yet."""
-    # The catalog lists an unapplied child only if all replicas lost their log tails (replication.raft.recovery).
+    # The catalog lists an unapplied child only if all replicas lost their log tails (replication.raft.quorum_loss).
     # Each split takes the upper end of the range, so the oldest child has the highest hash.
     wanted = sorted(((one.first_hash, one.id) for one in splits.children_of(catalog, partition.id)), reverse=True)
     for first_hash, child in [*wanted, (partition.split.first_hash, partition.split.child)]:

@@ -5,7 +5,7 @@ The node creates it and calls it on its event loop. Each part owns its fields, a
 - `engine`: the term, vote, role, commit index and applied index
 - `members`: the membership in effect, and the links to the other members
 - `checks`: the comparison of committed entries with other replicas
-- `election` and `recovery`: ordinary elections, and the election by all voters after quorum loss
+- `election` and `quorum_loss`: ordinary elections, and the election by all voters after quorum loss
 - `follower`: appends, incoming snapshots and the rebuild after a lost disk
 - `leader`: everything that a leader needs. It is None unless this replica leads.
 """
@@ -28,7 +28,7 @@ from replication.raft.leader import Leader
 from replication.raft.log_checks import LogChecks
 from replication.raft.members import Members
 from replication.raft.progress import NEARLY_CAUGHT_UP_ENTRIES, Progress
-from replication.raft.recovery import Recovery
+from replication.raft.quorum_loss import Recovery
 from replication.raft.timeouts import ElectionTimeouts
 from replication.raft.truncation import RATIO_FOR_ABSENT_MAX, entries_to_drop, length_ratio
 from runtime.plurals import listed

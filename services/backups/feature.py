@@ -12,7 +12,7 @@ from wire.levels import BACKUPS_LEVEL
 
 
 def _job_kinds() -> dict[str, Kind]:
-    from services.backups import encrypting, recovery, restore, schedules, take_backup, upkeep
+    from services.backups import encrypting, point_in_time, restore, schedules, take_backup, upkeep
 
     return {
         job_kinds.TAKE_BACKUP: Kind(
@@ -21,7 +21,7 @@ def _job_kinds() -> dict[str, Kind]:
             is_queued=True,
             urgent_work=UrgentWork(take_backup.is_recording_changes, cancel_on_stop(take_backup.pause_while_queued)),
         ),
-        job_kinds.RECOVERY: Kind(cancel_on_stop(recovery.run), is_discarded=True),
+        job_kinds.RECOVERY: Kind(cancel_on_stop(point_in_time.run), is_discarded=True),
         job_kinds.RESTORE: cancellable(cancel_on_stop(restore.run), restore.is_cancelled),
         job_kinds.UPKEEP: Kind(upkeep.run),
         job_kinds.ENCRYPT_ARCHIVE: Kind(cancel_on_stop(encrypting.run), encrypting.follow_catalog, is_discarded=True),

@@ -1,4 +1,4 @@
-"""Shows and sets the throttling switches for server.admin.throttling. Invalid requests raise DynamoError."""
+"""Shows and sets the throttling switches for console.throttling. Invalid requests raise DynamoError."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Holds clients' requests while a router finishes a reset that it has already acknowledged (server.admin.reset).
+"""Holds clients' requests while a router finishes a reset that it has already acknowledged (console.reset).
 
 Invariant: a request that arrives while the barrier is closed starts only after a successful reset, and otherwise fails.
 The limits on connections and on their requests in flight bound the number of held requests.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from node.background.tables import TableDaemon
+from node.background.control_loop import ControlLoop
 from simulation.base.world import World
 from wire import data_pb2
 
@@ -32,8 +32,8 @@ class HeldReports:
         return self._world.now < self._held_until[child]
 
 
-class LateTableDaemon(TableDaemon):
-    """The real TableDaemon, except that it sees the splits in node reports, including its own, only after a delay."""
+class LateControlLoop(ControlLoop):
+    """The real ControlLoop, except that it sees the splits in node reports, including its own, only after a delay."""
 
     held_reports: HeldReports
 

@@ -16,7 +16,7 @@ from runtime.machine import Machine
 from runtime.pacing import Pacer
 from runtime.tasks import TaskOwner
 from simulation.cluster.disk import SimulatedStore
-from simulation.cluster.held_reports import HeldReports, LateTableDaemon
+from simulation.cluster.held_reports import HeldReports, LateControlLoop
 from simulation.cluster.process import Process
 from simulation.cluster.read_checks import watched_pipe
 from simulation.network.pipes import Pipes, Server
@@ -89,12 +89,12 @@ class NodeServices:
 
         disk = Disk(sizes, host.space.spare_bytes)
         relay = NodeRelay(host, founding.cluster_id, process.directories, clock, pipes.open_channel(process), tasks)
-        tables = LateTableDaemon(host, clock, upkeep, relay.detours, pipes.open_channel(process), disk=disk)
-        tables.held_reports = held_reports
+        control = LateControlLoop(host, clock, upkeep, relay.detours, pipes.open_channel(process), disk=disk)
+        control.held_reports = held_reports
         sweeper = ExpirySweeper(host, clock, settings.background.ttl_sweep_interval_ms / 1000)
         service = NodeService(
             host,
-            tables,
+            control,
             sweeper,
             az=machine.az,
             cluster_id=founding.cluster_id,
@@ -106,12 +106,12 @@ class NodeServices:
             is_disk_full=lambda: machine.store.is_full,
         )
         process.status, process.expiry_clock = service.own_status, sweeper._steady_clock
-        tasks.start("tables", tables.run())
+        tasks.start("control", control.run())
         tasks.start("leaders", leaders.run())
-        tasks.start("replicas", ReplicaDaemon(host, clock, lambda: tables.confirmed_at, tables.changed).run())
+        tasks.start("replicas", ReplicaDaemon(host, clock, lambda: control.confirmed_at, control.changed).run())
         tasks.start("expiry", sweeper.run())
         if machine.knobs.automatic_split_bytes:
-            tasks.start("split-watch", tables.split_watch.run(Machine(), process.store))
+            tasks.start("split-watch", control.split_watch.run(Machine(), process.store))
         pipe = watched_pipe(process, service.pipe)
         relays = relay.handlers(pipe, service.report)
         pipes.serve(

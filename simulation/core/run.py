@@ -28,7 +28,7 @@ from topology.base.ring import HASH_BYTES
 from topology.catalog.state_machine import CatalogState
 from topology.placement import splits
 from topology.placement.assignment import CATALOG_PARTITION
-from topology.status.recovery import blocked_partitions
+from topology.status.lost_writes import blocked_partitions
 from wire import catalog_pb2 as pb
 
 _SETUP_BOUND_S = 20.0

@@ -12,7 +12,7 @@ from itertools import combinations
 from node.background.move_steps import TransferLeadership
 from replication.membership import ChangeKind, Membership, MembershipChange, Refusal
 from replication.messages import Kind
-from replication.raft.recovery import INDEXES_SKIPPED, TERMS_SKIPPED
+from replication.raft.quorum_loss import INDEXES_SKIPPED, TERMS_SKIPPED
 from simulation.model.rules import (
     Candidacy,
     Rules,

@@ -22,7 +22,7 @@ from replication.membership import Membership
 from replication.messages import Kind, Message, PeerMessage
 from replication.ports import Family
 from replication.raft.engine import FOLLOWER
-from replication.raft.recovery import TERMS_SKIPPED
+from replication.raft.quorum_loss import TERMS_SKIPPED
 from replication.raft.replica import RaftReplica
 from simulation.base.clock import DriftingClock
 from simulation.base.situations import ENTRIES_LOST, Situations

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 from replication.membership import Membership, first_membership
-from replication.raft.recovery import INDEXES_SKIPPED
+from replication.raft.quorum_loss import INDEXES_SKIPPED
 from replication.raft.replica import RaftReplica
 from simulation.base.world import World
 from simulation.safety.quorums import has_majorities

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from simulation.network.peers import Network
 
 # How long items may stay locked at pace 1 while all participants are reachable. Leaders start to query each other after
-# at most 0.7 s (node.leader.recovery), and two commits follow.
+# at most 0.7 s (node.leader.abandoned_transactions), and two commits follow.
 OPEN_S_MAX = 2.0
 # The queries and the commits wait for a slow link or disk up to this many times.
 _DELAYS_MAX = 8

@@ -11,9 +11,9 @@ from changing_catalog import records_of
 from refusals import refusal
 
 from cli.throttle import check_budget, parse_words
+from console.throttling import routers_behind
 from local.clients.throttling import summary_line, summary_of
 from node.indexing.backfill_pace import CHECK_S, BackfillDebts, backfill_rates
-from server.admin.throttling import routers_behind
 from services.capacity.switch_api import checked_request
 from topology.catalog.state_machine import CatalogState
 from topology.catalog.tables import tables_of

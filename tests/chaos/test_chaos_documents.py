@@ -24,7 +24,7 @@ def test_every_scenario_named_in_the_docs_exists() -> None:
     named = {
         (document.name, name)
         for document in DOCUMENTS
-        for name in re.findall(r"(?:trizone chaos|-m chaos) run ([A-Za-z0-9.-]+)", document.read_text(encoding="utf-8"))
+        for name in re.findall(r"trizone chaos run ([A-Za-z0-9.-]+)", document.read_text(encoding="utf-8"))
     }
     assert len(named) > 4
     assert not {(document, name) for document, name in named if name not in known}

@@ -28,7 +28,9 @@ faults:
 def test_scenario_fails_if_an_injected_fault_matches_no_request(tmp_path: Path) -> None:
     (tmp_path / "a.yaml").write_text(SCENARIO)
     arguments = ["run", tmp_path / "a.yaml", "--json", "--report", tmp_path / "report"]
-    done = subprocess.run([sys.executable, "-m", "chaos", *arguments], capture_output=True, text=True, check=False)
+    done = subprocess.run(
+        [sys.executable, "-m", "trizone_server", "chaos", *arguments], capture_output=True, text=True, check=False
+    )
     assert done.returncode == 1, done
     result = json.loads(done.stdout)
     (failed,) = [check for check in result["verdicts"] + result["expectations"] if not check["held"]]

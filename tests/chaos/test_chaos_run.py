@@ -153,7 +153,18 @@ def long_run(tmp_path: Path, output: IO[bytes]) -> Iterator[subprocess.Popen[byt
     path = tmp_path / "short.yaml"
     restoring = SCENARIO.replace("  sets: {clients: 2}", "  transfers: {clients: 1}\n  backups: {every_ms: 2000}")
     path.write_text(restoring.replace("seconds: 5", "seconds: 60") % UNREACHABLE_MS)
-    command = [sys.executable, "-m", "chaos", "run", str(path), "--seed", "7", "--report", str(tmp_path / "report")]
+    command = [
+        sys.executable,
+        "-m",
+        "trizone_server",
+        "chaos",
+        "run",
+        str(path),
+        "--seed",
+        "7",
+        "--report",
+        str(tmp_path / "report"),
+    ]
     environment = {**os.environ, "TMPDIR": str(tmp_path), "PYTHONUNBUFFERED": "1", "TERM": "xterm"}
     with subprocess.Popen(command, cwd=ROOT, stdout=output, stderr=output, env=environment) as child:
         output.close()

@@ -14,7 +14,19 @@ from runtime.garbage import begin_start_up
 
 pytestmark = pytest.mark.integration
 
-SERVER_ONLY = {"boto3", "botocore", "chaos", "pysyncobj", "rocksdict", "router", "server", "structlog", "testbed"}
+SERVER_ONLY = {
+    "boto3",
+    "botocore",
+    "chaos",
+    "console",
+    "load",
+    "pysyncobj",
+    "rocksdict",
+    "router",
+    "server",
+    "structlog",
+    "testbed",
+}
 CLUSTER_CLIENT = {"asyncio", "google.protobuf", "grpc", "local.data_dir.folder", "psutil", "topology", "yaml"}
 COMPLETION = {"COMP_WORDS": "trizone st", "COMP_CWORD": "1", "_TRIZONE_COMPLETE": "complete_bash"}
 

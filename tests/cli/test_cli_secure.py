@@ -18,10 +18,10 @@ from refusals import refusal
 
 from access.accounts import new_access_file
 from access.signing import Credentials
+from console import routes
 from local.clients.router_client import RouterClient
 from local.data_dir.folder import ClusterFolder
 from local.security.credentials import ca_file_of, client_tls, credentials_of, read_accounts
-from server.admin import routes
 from testbed.harness.clients import client_of
 from testbed.harness.settings import free_http_port, settings_text
 from testbed.harness.waiting import wait_until

@@ -40,7 +40,7 @@ pytestmark = [
     pytest.mark.cluster,
     # The longest session takes 100 s alone, and several times as long beside other clusters on two cores.
     pytest.mark.timeout(800),
-    pytest.mark.rotating("server/admin", "tests/console", separate=True),
+    pytest.mark.rotating("console", "tests/console", separate=True),
 ]
 
 SOURCE = Path(__file__).parent / "browser"

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from server.admin.cluster_view import UP, NodeSnapshot, node_of
+from console.cluster_view import UP, NodeSnapshot, node_of
 from wire.data_pb2 import LatencyReport, LatencySpan, NodeStatus, RouterVersion
 
 pytestmark = pytest.mark.unit

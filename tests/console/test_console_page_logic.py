@@ -11,8 +11,8 @@ import pytest
 from csv_samples import ITEMS, TEXTS
 
 from cli.transfer.writers import CsvRows, json_line
+from console.app import PAGE
 from dynamo.values import Item
-from server.admin.app import PAGE
 
 pytestmark = [pytest.mark.integration, pytest.mark.skipif(not shutil.which("node"), reason="needs Node.js")]
 

@@ -223,7 +223,7 @@ def test_firewall_cleanup_keeps_rules_that_other_programs_added() -> None:
 @pytest.mark.slow
 def test_chaos_tool_includes_the_docker_compose_scenarios() -> None:
     # `trizone chaos` is found through the installed distribution, which may be older than this tree.
-    command = [sys.executable, "-m", "chaos", "run", "no-such-scenario", "--against", "compose"]
+    command = [sys.executable, "-m", "trizone_server", "chaos", "run", "no-such-scenario", "--against", "compose"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=60)
     assert "scenario 'no-such-scenario' not found" in done.stderr
     assert set(SCENARIOS) <= set(scenario.names())

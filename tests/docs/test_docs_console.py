@@ -20,7 +20,7 @@ def controls_in(text: str) -> list[str]:
 
 @pytest.mark.parametrize("page", PAGES)
 def test_controls_that_a_page_names_are_in_the_console(page: str) -> None:
-    files = [path for suffix in ("html", "js") for path in (ROOT / "server" / "admin" / "page").glob(f"*.{suffix}")]
+    files = [path for suffix in ("html", "js") for path in (ROOT / "console" / "page").glob(f"*.{suffix}")]
     # The buttons of faults are labelled with the faults' names, such as slow-disk.
     console = "".join(path.read_text(encoding="utf-8") for path in files).lower().replace("-", " ")
     controls = controls_in((ROOT / page).read_text(encoding="utf-8"))

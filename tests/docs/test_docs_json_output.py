@@ -23,15 +23,15 @@ from table_builder import create_table
 from chaos.result import RunResult
 from cli.members.listing import NodeList
 from cli.streams.view import StreamRow
+from load.compare import Comparison
+from load.result import LoadResult
+from load.workload import Workload
 from local.status.cluster_status import CacheNodeRow, NodeRow, PartitionRow, RouterRow
 from local.status.encryption import EncryptedTable
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until
 from testbed.histories.files import Header, save
 from testbed.histories.staleness import SessionReport
-from testbed.load.compare import Comparison
-from testbed.load.result import LoadResult
-from testbed.load.workload import Workload
 from topology.placement.partition_tree import PartitionRange
 from topology.status.node_progress import Move
 from topology.status.raft_events import EventLine
@@ -241,9 +241,9 @@ def page_with_tables(samples: dict[str, list[Any]]) -> str:
     "services",
     "local/status",
     "topology/status",
-    "server/admin",
+    "console",
     "chaos/result.py",
-    "testbed/load",
+    "load",
     "docs/reference/json.md",
     "tests/docs/json_members.py",
 )

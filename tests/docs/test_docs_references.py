@@ -14,7 +14,7 @@ pytestmark = pytest.mark.unit
 ROOT = Path(__file__).parents[2]
 PACKAGES = (
     *("access", "dynamo", "node", "replication", "router", "runtime", "server", "services", "topology", "wire"),
-    *("benchmarks", "chaos", "cli", "dax", "deploy", "local", "scripts", "simulation", "testbed"),
+    *("benchmarks", "chaos", "cli", "console", "dax", "deploy", "load", "local", "scripts", "simulation", "testbed"),
 )
 DOCUMENTS = sorted(
     [ROOT / name for name in ("README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md")]

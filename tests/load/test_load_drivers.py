@@ -8,11 +8,11 @@ import hmac
 
 import pytest
 
+from load.drivers import make_driver, sdk
+from load.drivers.base import CallFailed, DriverUnavailable
+from load.drivers.http import Address, address_of, parse_reply
+from load.drivers.signing import aws_credentials, signing_writer
 from testbed.harness.connection import Reply
-from testbed.load.drivers import make_driver, sdk
-from testbed.load.drivers.base import CallFailed, DriverUnavailable
-from testbed.load.drivers.http import Address, address_of, parse_reply
-from testbed.load.drivers.signing import aws_credentials, signing_writer
 
 pytestmark = pytest.mark.unit
 

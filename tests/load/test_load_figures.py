@@ -14,18 +14,18 @@ from jumping_clock import run_jumping
 from chaos.traffic.load_test import samples_of
 from cli.load.display import show_result
 from cli.load.progress import recent_seconds
-from testbed.load import workload
-from testbed.load.client import LATE_S, Clients
-from testbed.load.compare import compare
-from testbed.load.drivers.base import CallFailed
-from testbed.load.generator import Generator, Table
-from testbed.load.recorder import Recorder
-from testbed.load.report import figures, render
-from testbed.load.result import LoadResult
-from testbed.load.schedule import ClosedLoop, OpenLoop
-from testbed.load.steps import Steps
-from testbed.load.totals import Totals
-from testbed.load.values import Values
+from load import workload
+from load.client import LATE_S, Clients
+from load.compare import compare
+from load.drivers.base import CallFailed
+from load.generator import Generator, Table
+from load.recorder import Recorder
+from load.report import figures, render
+from load.result import LoadResult
+from load.schedule import ClosedLoop, OpenLoop
+from load.steps import Steps
+from load.totals import Totals
+from load.values import Values
 
 pytestmark = pytest.mark.unit
 

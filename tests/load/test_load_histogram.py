@@ -10,11 +10,11 @@ from random import Random
 
 import pytest
 
+from load.histogram import LATENCY_US_MAX, Latencies
+from load.recorder import Recorder
+from load.result import ALL
+from load.totals import Totals
 from testbed.histories.percentiles import percentile
-from testbed.load.histogram import LATENCY_US_MAX, Latencies
-from testbed.load.recorder import Recorder
-from testbed.load.result import ALL
-from testbed.load.totals import Totals
 
 pytestmark = pytest.mark.unit
 

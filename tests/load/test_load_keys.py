@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 
-from testbed.load.keys import (
+from load.keys import (
     CHOOSERS,
     SCRAMBLED_ZETA,
     Chooser,

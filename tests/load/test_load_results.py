@@ -12,13 +12,13 @@ import plotly.graph_objects
 import pytest
 
 from cli.load.display import show_result
-from testbed.load import saved
-from testbed.load.compare import compare, differ
-from testbed.load.recorder import Recorder
-from testbed.load.report import figures, render, render_comparison
-from testbed.load.result import NO_CLIENT, LoadResult, Verification, load, to_csv, to_json
-from testbed.load.steps import Steps
-from testbed.load.totals import Totals
+from load import saved
+from load.compare import compare, differ
+from load.recorder import Recorder
+from load.report import figures, render, render_comparison
+from load.result import NO_CLIENT, LoadResult, Verification, load, to_csv, to_json
+from load.steps import Steps
+from load.totals import Totals
 from testbed.reports.machine_load import MachineLoad
 from testbed.reports.results import ResultUnreadable
 

@@ -13,19 +13,30 @@ from pathlib import Path
 
 import pytest
 
+from load import result as results
 from local.clients.request_faults import RequestFaults
 from local.data_dir.folder import ClusterFolder
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until
-from testbed.load import result as results
 
-pytestmark = [pytest.mark.cluster, pytest.mark.rotating("testbed/load", "cli/load")]
+pytestmark = [pytest.mark.cluster, pytest.mark.rotating("load", "cli/load")]
 
 NEEDS_SDK = pytest.mark.skipif(importlib.util.find_spec("trizone") is None, reason="the SDK is not installed")
 
 
 def command(cluster: LocalCluster, directory: Path, *arguments: str, workload: str = "mixed") -> list[str]:
-    base = [sys.executable, "-m", "load", "run", workload, "--data", str(cluster.data), "--report", str(directory)]
+    base = [
+        sys.executable,
+        "-m",
+        "trizone_server",
+        "load",
+        "run",
+        workload,
+        "--data",
+        str(cluster.data),
+        "--report",
+        str(directory),
+    ]
     return [*base, "--records", "200", "--warmup", "0.2", "--clients", "6", "--workers", "2", *arguments]
 
 

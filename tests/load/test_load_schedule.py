@@ -7,8 +7,8 @@ from random import Random
 
 import pytest
 
+from load.schedule import ClosedLoop, OpenLoop
 from runtime.clock import ManualClock
-from testbed.load.schedule import ClosedLoop, OpenLoop
 
 pytestmark = pytest.mark.unit
 

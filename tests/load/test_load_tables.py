@@ -9,13 +9,13 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from testbed.load import runner
-from testbed.load.drivers.base import CallFailed
-from testbed.load.generator import Generator, Table, is_load_item
-from testbed.load.planning import workload_of
-from testbed.load.runner import LoadPlan, Run, RunFailed
-from testbed.load.values import Values
-from testbed.load.workload import names
+from load import runner
+from load.drivers.base import CallFailed
+from load.generator import Generator, Table, is_load_item
+from load.planning import workload_of
+from load.runner import LoadPlan, Run, RunFailed
+from load.values import Values
+from load.workload import names
 
 pytestmark = pytest.mark.unit
 
@@ -87,7 +87,7 @@ def test_aborted_setup_deletes_the_table_it_was_creating_but_not_a_preexisting_o
         monkeypatch.setattr(runner, "make_driver", make_driver)
         task = asyncio.create_task(Run(plan(), print).run())
         if ending == "timed out":
-            monkeypatch.setattr("testbed.load.tables.ACTIVE_TIMEOUT_S", 0.0)
+            monkeypatch.setattr("load.tables.ACTIVE_TIMEOUT_S", 0.0)
             with pytest.raises(RunFailed, match="still CREATING"):
                 await task
         else:

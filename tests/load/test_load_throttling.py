@@ -19,21 +19,21 @@ from jumping_clock import run_jumping
 from refusals import refusal
 
 from cli.load.display import show_result
+from load import result as results
+from load import workload
+from load.client import Clients
+from load.drivers.base import ON_RETRIED, CallFailed
+from load.generator import Generator, Table
+from load.loading import InitialLoader, LoadingFailed
+from load.planning import with_overrides, workload_of
+from load.recorder import Recorder
+from load.report import figures, render
+from load.result import LoadResult
+from load.schedule import ClosedLoop
+from load.throttling import UNPROCESSED, throttling_reason
+from load.totals import Totals
+from load.values import Values
 from testbed.harness.cluster import LocalCluster
-from testbed.load import result as results
-from testbed.load import workload
-from testbed.load.client import Clients
-from testbed.load.drivers.base import ON_RETRIED, CallFailed
-from testbed.load.generator import Generator, Table
-from testbed.load.loading import InitialLoader, LoadingFailed
-from testbed.load.planning import with_overrides, workload_of
-from testbed.load.recorder import Recorder
-from testbed.load.report import figures, render
-from testbed.load.result import LoadResult
-from testbed.load.schedule import ClosedLoop
-from testbed.load.throttling import UNPROCESSED, throttling_reason
-from testbed.load.totals import Totals
-from testbed.load.values import Values
 
 HOT = "TableWriteKeyRangeThroughputExceeded"
 REASONS = [{"reason": HOT, "resource": "arn"}]
@@ -214,7 +214,7 @@ def test_throttled_preload_keeps_retrying_and_fails_only_when_progress_stops() -
         run_jumping(fill(Trickle(budget=1)))
 
 
-@pytest.mark.rotating("testbed/load", "cli/load")
+@pytest.mark.rotating("load", "cli/load")
 @pytest.mark.cluster
 @pytest.mark.parametrize("via", ["http", "sdk"])
 def test_throttled_load_test_reports_the_reason_and_loses_no_writes(
@@ -227,7 +227,9 @@ def test_throttled_load_test_reports_the_reason_and_loses_no_writes(
     )
     arguments = ["run", str(tmp_path / "w.yaml"), "--data", str(shared_cluster.data), "--report", str(tmp_path)]
     arguments += ["--via", via, "--seconds", "1", "--warmup", "0", "--clients", "2", "--workers", "1", "--verify"]
-    ended = subprocess.run([sys.executable, "-m", "load", *arguments], capture_output=True, text=True, timeout=90)
+    ended = subprocess.run(
+        [sys.executable, "-m", "trizone_server", "load", *arguments], capture_output=True, text=True, timeout=90
+    )
     assert ended.returncode == 0, ended.stdout + ended.stderr
     found = results.load(tmp_path / "result.json")
     try:

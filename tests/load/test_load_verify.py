@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from testbed.load.ledger import ABSENT, UNKNOWN, WRITTEN, Ledger
-from testbed.load.transfers import OPENING_BALANCE
-from testbed.load.values import Values
-from testbed.load.verify import ExpectedItem, VerificationCounts, expected_items
+from load.ledger import ABSENT, UNKNOWN, WRITTEN, Ledger
+from load.transfers import OPENING_BALANCE
+from load.values import Values
+from load.verify import ExpectedItem, VerificationCounts, expected_items
 
 pytestmark = pytest.mark.unit
 

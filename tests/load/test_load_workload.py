@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from testbed.load import workload
-from testbed.load.generator import CONDITION_FAILED, Generator, Operation, Request, Table, acknowledged_inserts
-from testbed.load.steps import Steps
-from testbed.load.transfers import OPENING_BALANCE
-from testbed.load.values import Values
-from testbed.load.workload import Operations, Workload, WorkloadError
+from load import workload
+from load.generator import CONDITION_FAILED, Generator, Operation, Request, Table, acknowledged_inserts
+from load.steps import Steps
+from load.transfers import OPENING_BALANCE
+from load.values import Values
+from load.workload import Operations, Workload, WorkloadError
 
 pytestmark = pytest.mark.unit
 

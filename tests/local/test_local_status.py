@@ -10,6 +10,7 @@ import pytest
 from rich.console import Console
 from rich.table import Table
 
+from console.cluster_view import UP, LagHistory, NodeSnapshot, partitions_of
 from local.clients.status_probe import NodeResponse, RouterResponse, no_router_text
 from local.status.cluster_status import ClusterStatus, PartitionRow, collect
 from local.status.text import (
@@ -22,7 +23,6 @@ from local.status.text import (
     summary,
     write_problem_lines,
 )
-from server.admin.cluster_view import UP, LagHistory, NodeSnapshot, partitions_of
 from topology.settings.cluster import ClusterSettings, load_settings
 from wire import data_pb2 as pb
 from wire.router_health import SLOW_RESPONSES

@@ -14,6 +14,9 @@ import grpc
 import pytest
 from in_process_cli import run_trizone
 
+from console.cluster_view import DOWN, UP, NodeSnapshot, is_degraded, node_of
+from console.faults import fault_targets_of, rules_for
+from console.history import History, Observation
 from local.base.invocation import TRIZONE
 from local.base.processes import ProcessTable, identify
 from local.clients.status_probe import NodeProbe, NodeResponse, RouterResponse
@@ -24,9 +27,6 @@ from local.status.text import advice_lines, move_lines, next_lines, process_tabl
 from local.supervision.leader_waits import HAND_OVER_TIMEOUT_S, await_preferred_leaders
 from router.routing.partition_map import PartitionMap
 from runtime.clock import ManualClock
-from server.admin.cluster_view import DOWN, UP, NodeSnapshot, is_degraded, node_of
-from server.admin.faults import fault_targets_of, rules_for
-from server.admin.history import History, Observation
 from topology.catalog.state_machine import bootstrap_catalog
 from topology.placement import nodes
 from topology.settings.cluster import load_settings

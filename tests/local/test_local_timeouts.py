@@ -10,6 +10,7 @@ import grpc
 import pytest
 from refusals import refusal
 
+from console.nodes import StateReader
 from local.base.errors import CommandError
 from local.clients.node_admin import Operator
 from local.clients.status_probe import NodeProbe
@@ -17,7 +18,6 @@ from local.data_dir.folder import ClusterFolder
 from local.status.member_discovery import Surveyor
 from node.membership.home import NodeDataDirectory, NodeRecord
 from runtime.clock import SystemClock
-from server.admin.nodes import StateReader
 from topology.settings.cluster import NodeSettings
 from wire.channels import failure_reason
 from wire.http2.client import rpc_error

@@ -216,7 +216,7 @@ class MovingCluster:
                 self._report(machine.host)
 
     def _report(self, host: NodeHost) -> None:
-        """Report settled memberships and fetch the newest catalog, as node.background.tables does."""
+        """Report settled memberships and fetch the newest catalog, as node.background.control_loop does."""
         if host.settings.node_id in self.isolated:
             return
         # A catalog that is older than a node's copy has lost changes. It has no leader until it has recovered.

@@ -1,10 +1,10 @@
-"""Which changes of the catalog wake up the table daemon of a node that leads no partition."""
+"""Which changes of the catalog wake up the control loop of a node that leads no partition."""
 
 from types import SimpleNamespace
 
 import pytest
 
-from node.background.tables import TableDaemon
+from node.background.control_loop import ControlLoop
 from simulation.base.table import GROUPS, simulated_catalog
 from simulation.scripted.quiet import QuietCluster
 from wire import catalog_pb2 as pb
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.unit
 KEY = pb.KeyAttribute(name="pk", type=pb.KEY_S)
 
 
-class CountingDaemon(TableDaemon):
+class CountingLoop(ControlLoop):
     wake_ups = 0
 
     def changed(self) -> None:
@@ -45,15 +45,15 @@ def test_irrelevant_metadata_changes_do_not_wake_the_background_task(
     cluster = QuietCluster()
     leaders = {cluster.leader(group).node_id for group in GROUPS}
     process = next(cluster.process(node_id) for node_id in cluster.machines if node_id not in leaders)
-    daemon = CountingDaemon(process.host, process.machine.clock, SimpleNamespace(secret_of=None), detours=None)
+    control = CountingLoop(process.host, process.machine.clock, SimpleNamespace(secret_of=None), detours=None)
 
     def publish(version: int, addition: pb.Catalog) -> None:
         catalog = simulated_catalog()
         catalog.MergeFrom(addition)
-        catalog.version, catalog.level, daemon.wake_ups = version, level, 0
+        catalog.version, catalog.level, control.wake_ups = version, level, 0
         process.host.take_remote_catalog(catalog)
         process.host.manager.publish_catalog()
 
     publish(100, pb.Catalog())
     publish(101, change)
-    assert (daemon.wake_ups, daemon.notable_version) == ((1, 101) if is_notable else (0, 100))
+    assert (control.wake_ups, control.notable_version) == ((1, 101) if is_notable else (0, 100))

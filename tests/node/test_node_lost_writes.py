@@ -29,7 +29,7 @@ from replication.log.group_records import stored_groups
 from replication.log.journal import GroupJournal
 from replication.membership import first_membership
 from replication.ports import Family
-from replication.raft.recovery import INDEXES_SKIPPED
+from replication.raft.quorum_loss import INDEXES_SKIPPED
 from topology.catalog.state_machine import CatalogState
 from topology.placement.splits import child_at, middle_of
 from wire import catalog_pb2, data_pb2, log_pb2

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from node.leader.recovery import OPEN_S_MAX, TransactionRecovery
+from node.leader.abandoned_transactions import OPEN_S_MAX, TransactionRecovery
 from node.leader.transactions import OpenVote
 from node.machine.transactions import UnfinishedTransaction
 from wire import data_pb2, log_pb2

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -11,7 +9,7 @@ import pytest
 
 ROOT = Path(__file__).parents[2]
 # The documents show these after `python -m`.
-COMMANDS = ("chaos", "dax", "load", "node", "router", "services", "simulation", "trizone_server")
+COMMANDS = ("dax", "node", "router", "services", "simulation", "trizone_server")
 # Compose files, Kubernetes manifests and the image start these.
 IN_CONTAINERS = ("deploy.dax", "deploy.extra", "deploy.pod", "deploy.secure", "deploy.single")
 # A process that was started before an upgrade of the package may start these after it.
@@ -26,8 +24,3 @@ def test_entry_point_modules_of_earlier_releases_still_exist(name: str) -> None:
         spec = find_spec(f"{name}.__main__")
     assert spec is not None
     assert Path(spec.origin).is_relative_to(ROOT)
-
-
-@pytest.mark.integration
-def test_load_generator_can_still_be_run_under_its_old_module_name() -> None:
-    assert "ycsb-a" in subprocess.check_output([sys.executable, "-m", "load", "list"], cwd=ROOT, text=True, timeout=60)

@@ -25,7 +25,7 @@ SERVER, SDK = (
 )
 IMPORT_EVERYTHING = """
 import importlib, pkgutil, sys
-for package in ("cli", "node", "server", "services"):
+for package in ("cli", "console", "node", "server", "services"):
     for module in pkgutil.walk_packages(importlib.import_module(package).__path__, package + "."):
         if not module.name.endswith((".ion_items", ".ion_values", ".vector_scores", ".__main__")):
             importlib.import_module(module.name)

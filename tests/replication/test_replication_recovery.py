@@ -16,7 +16,7 @@ from replication.membership import Membership, first_membership
 from replication.messages import Kind
 from replication.raft.engine import CANDIDATE, LEADER
 from replication.raft.log_survey import LogCondition, VoterReport, successor
-from replication.raft.recovery import TERMS_SKIPPED
+from replication.raft.quorum_loss import TERMS_SKIPPED
 from replication.raft.replica import RaftReplica
 from simulation.base.table import GROUPS, NODES
 from simulation.base.world import World

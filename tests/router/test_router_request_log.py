@@ -16,10 +16,10 @@ from recorded_call import REGION, RecordedCall
 from signed_peer import GET_ITEM, SignedPeer, signed
 
 from access.callers import UNRESTRICTED, Caller
+from console.replies import Refusal
+from console.requests import RequestsBridge
 from router.operations.call import ClientWrite
 from router.routing.pending import Failure
-from server.admin.replies import Refusal
-from server.admin.requests import RequestsBridge
 from services.interception import log as limits
 from services.interception.calls import LoggedCall
 from services.interception.entries import entry_of

@@ -13,8 +13,8 @@ from http.client import HTTPConnection
 import pytest
 from pytest_trizone.control import Server
 
+from console.server import AdminServer
 from runtime.wsgi import QuietHandler, ThreadedServer, UnreadableBody, read_body
-from server.admin.server import AdminServer
 
 pytestmark = pytest.mark.integration
 

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from server.admin.replies import Refusal
-from server.admin.request_faults import RequestFaultBridge
+from console.replies import Refusal
+from console.request_faults import RequestFaultBridge
 from services.interception.facts import facts_of
 from services.interception.injector import Injector
 from services.interception.rules import RuleState, error_rate_rules, parse_rule

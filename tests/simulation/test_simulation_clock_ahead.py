@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from scripted_cluster import TIMEOUT_S, Json, ScriptedCluster
 
-from server.admin.backups import backup_report
+from console.backups import backup_report
 from server.features import job_kinds
 from services.archive.chain import Chain
 from services.backups.clock_lead import UNSEEN_MS, with_current_span

@@ -10,7 +10,7 @@ import pytest
 from defect_support import Defect, Patch, assert_detected, lose_responses, name_of, no_patch
 
 from node.background import lifecycle
-from node.background.tables import TableDaemon
+from node.background.control_loop import ControlLoop
 from node.hosting import child_replicas
 from node.indexing.incoming import IncomingFeeds
 from node.indexing.partition_map import CatalogCluster
@@ -170,18 +170,18 @@ def start_without_feed_positions(patch: Patch) -> None:
 
 def delay_new_children(patch: Patch) -> None:
     """Not a defect: a child does nothing about tables and indexes until its node's catalog has it."""
-    original = TableDaemon._led_partitions
+    original = ControlLoop._led_partitions
 
     def led_partitions(self: Any) -> list[tuple[int, PartitionState]]:
         catalog = self._host.catalog
         return [pair for pair in original(self) if catalog is None or find(catalog, pair[0]) is not None]
 
-    patch.setattr(TableDaemon, "_led_partitions", led_partitions)
+    patch.setattr(ControlLoop, "_led_partitions", led_partitions)
 
 
 def count_progress_without_the_child(patch: Patch) -> None:
     """A parent reports its progress with tables and indexes before the catalog has its child."""
-    original = TableDaemon._own_report
+    original = ControlLoop._own_report
 
     def own_report(self: Any) -> data_pb2.NodeReport:
         report = original(self)
@@ -190,7 +190,7 @@ def count_progress_without_the_child(patch: Patch) -> None:
                 lifecycle.add_progress(report, self._unsettled, group_id, state)
         return report
 
-    patch.setattr(TableDaemon, "_own_report", own_report)
+    patch.setattr(ControlLoop, "_own_report", own_report)
 
 
 _SPLITS = {"splits": 6, "split_report_delay_s": 0.5, "faults_end_s": 4.0, "padding_bytes": 0, "uses_sdk": False}

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from replication.raft.recovery import TERMS_SKIPPED
+from replication.raft.quorum_loss import TERMS_SKIPPED
 from simulation.model import rules
 from simulation.model.__main__ import main
 from simulation.model.properties import violation_in

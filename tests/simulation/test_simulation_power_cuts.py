@@ -12,12 +12,12 @@ from table_builder import table_definition
 from node.storage.errors import StoreError
 from replication.group import ReplicationSettings
 from replication.messages import Kind
-from replication.raft.recovery import TERMS_SKIPPED
+from replication.raft.quorum_loss import TERMS_SKIPPED
 from simulation.base.knobs import Encryption
 from simulation.core.run import forgotten_children
 from simulation.faults.injector import Faults
 from topology.base.ring import HASH_BYTES
-from topology.status.recovery import recovery_problems
+from topology.status.lost_writes import recovery_problems
 
 pytestmark = [pytest.mark.simulation, pytest.mark.fast]
 

@@ -10,10 +10,10 @@ import pytest
 
 from node.evaluation.writes import OK, Decision
 from node.hosting.replica import Replica
-from node.leader import recovery
+from node.leader import abandoned_transactions
+from node.leader.abandoned_transactions import TransactionRecovery
 from node.leader.handlers import HANDLERS
 from node.leader.locks import Locks
-from node.leader.recovery import TransactionRecovery
 from node.leader.transactions import Transactions
 from node.machine.transactions import TransactionRecords
 from router.transactions import writing
@@ -65,12 +65,12 @@ def read_in_one_round(patch: Patch) -> None:
 
 def abort_without_querying_the_votes(patch: Patch) -> None:
     """A leader aborts an abandoned transaction without querying the other partitions."""
-    original = recovery._Attempt.begin
+    original = abandoned_transactions._Attempt.begin
 
     def begin(self: Any, step: Any) -> None:
-        original(self, recovery._Step.END if step is recovery._Step.VOTE else step)
+        original(self, abandoned_transactions._Step.END if step is abandoned_transactions._Step.VOTE else step)
 
-    patch.setattr(recovery._Attempt, "begin", begin)
+    patch.setattr(abandoned_transactions._Attempt, "begin", begin)
 
 
 def forget_votes_at_failover(patch: Patch) -> None:
@@ -108,7 +108,7 @@ def commit_at_the_time_of_the_first_vote(patch: Patch) -> None:
         return min(vote.time for vote in votes.values()) + 1 if time else time
 
     patch.setattr(writing, "commit_time", commit_time)
-    patch.setattr(recovery, "commit_time", commit_time)
+    patch.setattr(abandoned_transactions, "commit_time", commit_time)
 
 
 def do_not_observe_the_commit_time(patch: Patch) -> None:

@@ -18,6 +18,8 @@ from pytest_trizone.shared import SharedCluster
 from refusals import refused
 
 from cli.partitions import await_split, request_split
+from console.history import History, Observation
+from console.splits import hash_of, plan_of
 from dynamo.keys import KeyAttribute, KeySchema, KeyType, partition_hash
 from local.base.errors import EXIT_USAGE, InterruptedByUser
 from local.base.invocation import DEFAULT_COMMANDS
@@ -27,8 +29,6 @@ from local.scaling.splits import Split, choose_point, require_splits, split_prog
 from local.status.cluster_status import ClusterStatus
 from local.status.node_changes import is_settled
 from local.status.text import split_lines
-from server.admin.history import History, Observation
-from server.admin.splits import hash_of, plan_of
 from testbed.harness.waiting import wait_until
 from topology.base.ring import initial_boundaries
 from topology.placement import splits

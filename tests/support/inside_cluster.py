@@ -8,9 +8,10 @@ from contextlib import asynccontextmanager
 
 from runtime.clock import SystemClock
 from runtime.tasks import TaskOwner
-from server.core import RouterCore, build_core
+from server.core import build_core
 from services.archive.locations import stores_of
 from services.jobs.cluster import Cluster
+from services.router_core import RouterCore
 from testbed.harness.cluster import LocalCluster
 
 

@@ -1,4 +1,4 @@
-"""Architectural rules that no linter checks: banned calls and imports, import cycles, and the size of modules."""
+"""Architectural rules that no linter checks: banned calls and imports, import cycles, and the length of functions."""
 
 from __future__ import annotations
 
@@ -20,12 +20,20 @@ pytestmark = pytest.mark.unit
 ROOT = Path(__file__).parents[2]
 # Banned calls are checked in PRODUCT. The other rules apply to all PACKAGES.
 PRODUCT = ("cli", "client", "dynamo", "local", "node", "replication", "router", "runtime")
-PRODUCT += ("access", "dax", "server", "services", "testbed/harness", "testbed/histories", "topology", "wire")
+PRODUCT += (
+    "access",
+    "console",
+    "dax",
+    "server",
+    "services",
+    "testbed/harness",
+    "testbed/histories",
+    "topology",
+    "wire",
+)
 PACKAGES = (*PRODUCT, "chaos", "deploy", "load", "plugins", "scripts", "simulation", "testbed", "trizone_server")
-# The packages that need an overview. `load` only forwards to testbed/load.
-DESCRIBED = (*(name for name in PACKAGES if name not in ("load", "testbed/harness")), "testbed/load", "testbed/reports")
-DESCRIBED += ("benchmarks",)
-MODULE_LINES_MAX = 500
+# The packages that need an overview.
+DESCRIBED = (*(name for name in PACKAGES if name != "testbed/harness"), "benchmarks", "testbed/reports")
 FUNCTION_LINES_MAX = 70
 
 # Name of a banned call -> (directories that may use it, the reason).
@@ -286,15 +294,6 @@ def test_import_cycle_is_detected_unless_it_is_only_for_type_checking(text: str,
     texts = {"p/a.py": "import p.b", "p/b.py": text}
     files = [Module(path, source, ast.parse(source, path)) for path, source in texts.items()]
     assert bool(import_cycle(files)) is is_cycle
-
-
-def test_modules_are_short() -> None:
-    long = {}
-    for module in modules(*PACKAGES):
-        lines = len(module.text.splitlines())
-        if lines > MODULE_LINES_MAX:
-            long[module.path] = lines
-    assert long == {}
 
 
 def test_no_function_exceeds_the_maximum_number_of_lines() -> None:

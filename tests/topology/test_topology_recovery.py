@@ -2,7 +2,7 @@
 
 import pytest
 
-from topology.status.recovery import blocked_partitions
+from topology.status.lost_writes import blocked_partitions
 from wire.catalog_pb2 import Catalog, Node, Partition
 from wire.data_pb2 import NodeStatus, ReplicaStatus
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from chaos import scenario
-from testbed.load import workload
+from load import workload
 from topology.settings.cluster import load_settings
 from topology.settings.values import Section, coerce
 

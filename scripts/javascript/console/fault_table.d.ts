@@ -1,4 +1,4 @@
-// The console's server generates this module from `table_json` (server/admin/app.py).
+// The console's server generates this module from `table_json` (console/app.py).
 export const FAULTS: {
   name: string;
   description: string;

@@ -1,1 +1,0 @@
-"""The load tester behind `trizone load`. See OVERVIEW.md."""
