@@ -3,8 +3,6 @@
 Invariant: a file is accepted whole or not at all, and no error or `repr` contains a secret.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import re

@@ -3,8 +3,6 @@
 A cluster does not check them, but `trizone policy record` adds them, because its policy is meant for AWS.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

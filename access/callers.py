@@ -1,7 +1,5 @@
 """The caller of a request, and the permissions that a request needs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from types import MappingProxyType

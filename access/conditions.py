@@ -3,8 +3,6 @@
 A condition is compiled once, when its policy is parsed. Evaluating it never raises an exception.
 """
 
-from __future__ import annotations
-
 import base64
 import ipaddress
 import operator

@@ -3,8 +3,6 @@
 Invariant: no error message quotes a value from the file, because any value could be a misplaced secret.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

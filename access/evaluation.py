@@ -3,8 +3,6 @@
 Called for every request that no cached decision covers. The order of evaluation is in docs/aws/policies.md.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

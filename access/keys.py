@@ -4,8 +4,6 @@ A key that is always absent can disable a Deny or widen an Allow. A misspelled k
 key that Trizone never sets causes a warning.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime

@@ -4,8 +4,6 @@ Invariant: a generated policy is returned only after the evaluator has confirmed
 every action and resource in it is used.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -4,8 +4,6 @@ Invariant: matching never retries an earlier `*`, so no pattern takes exponentia
 always literal.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

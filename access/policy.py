@@ -3,8 +3,6 @@
 Invariant: anything that the evaluator does not support is rejected here, so no part of a policy is silently ignored.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The permissions (needs) that one caller's requests required, collected for `trizone policy record`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The session tags of an AssumeRole request, with the limits and the errors of STS."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Mapping

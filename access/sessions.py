@@ -4,8 +4,6 @@ Invariant: a token names a role or an access key, never its policies. A change o
 existing sessions. Older routers reject tokens with unknown fields, so unused fields are omitted.
 """
 
-from __future__ import annotations
-
 import secrets
 from base64 import b32encode, b64decode, b64encode
 from dataclasses import asdict, dataclass, field

@@ -3,8 +3,6 @@
 Invariant: no error quotes a header, because a client may have put a secret in the wrong place.
 """
 
-from __future__ import annotations
-
 import hmac
 import re
 from base64 import b64encode

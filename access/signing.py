@@ -1,7 +1,5 @@
 """Signature Version 4: the steps that signer and verifier share, and a signer for Trizone's own commands."""
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

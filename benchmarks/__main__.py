@@ -1,7 +1,5 @@
 """`python -m benchmarks SUBCOMMAND [options]`: runs the module of that name in benchmarks/commands."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 It tracks the victims of named faults and the process exits that faults are expected to cause.
 """
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Callable, Iterator, Sequence

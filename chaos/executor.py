@@ -4,8 +4,6 @@ It runs on the main thread, concurrently with the load. After any exception, inc
 active faults and reports those that it cannot heal.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 An expectation whose value could not be measured fails.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 

@@ -3,8 +3,6 @@
 Every rule has a time to live, so a runner that crashes leaves no fault behind.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from chaos.targets.base import Target, TargetError

@@ -3,8 +3,6 @@
 Faults and clients never wait for each other. When the load has stopped, no client has a request in flight.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

@@ -4,8 +4,6 @@ Durations are those that the partitions report, from a partition's vote to the e
 changes. A node reports only its last 100 locks, so some can be missed under heavy load or when it is killed.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Iterable, Sequence

@@ -4,8 +4,6 @@ A gap is a period without a successful request. Gaps are measured between the re
 fixed rate (chaos.workloads.probes), so a hanging request cannot hide one.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -3,8 +3,6 @@
 Only changes that a node reports are recorded, and reports from an older term are ignored.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from bisect import bisect_right

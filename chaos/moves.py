@@ -3,8 +3,6 @@
 Moves are timed by observation, so a move that starts and ends between two layouts has a duration of zero.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Set
 from dataclasses import replace
 

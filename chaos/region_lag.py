@@ -4,8 +4,6 @@ Each region increments a heartbeat item, which the other regions read. All value
 reported by the cluster.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 Called by chaos.scenario. Roles and times vary between runs, so a fault is refused only if it fails in every rehearsal.
 """
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Sequence

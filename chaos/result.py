@@ -4,8 +4,6 @@ The report uses no other data. Times that end in `_s` are seconds since the load
 warm-up.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal

@@ -4,8 +4,6 @@ However a run ends, its faults are healed, its clients are stopped and its targe
 its result records the reason.
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import secrets

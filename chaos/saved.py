@@ -3,8 +3,6 @@
 All files except the logs are written atomically.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from pathlib import Path

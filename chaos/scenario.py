@@ -3,8 +3,6 @@
 The loader rejects any scenario that could not run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, Any

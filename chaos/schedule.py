@@ -4,8 +4,6 @@ The same scenario and seed give the same schedule. Victims are chosen at injecti
 random generator, so a late one does not affect the choices of the others.
 """
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Scenario values that are either a number (`5`) or a range that is sampled with the seed (`2..4`). Pure."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass
 from typing import Annotated, Any

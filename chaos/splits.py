@@ -3,8 +3,6 @@
 The time of a split is the time at which its child was first seen in the catalog.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import NamedTuple

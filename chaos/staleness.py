@@ -3,8 +3,6 @@
 Every value is a lower bound that the history proves.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 

@@ -3,8 +3,6 @@
 A check that gave up does not count as passed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from chaos.result import Verdict

@@ -16,8 +16,6 @@ state select the same victims.
     other than NAME              a node in a different AZ from those victims
 """
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Callable, Mapping, Sequence

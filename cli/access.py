@@ -3,8 +3,6 @@
 Invariant: `up` prints a secret only to a terminal, because redirected output often ends up in a log.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 import sys

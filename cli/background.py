@@ -3,8 +3,6 @@
 A report that does not arrive in time also causes a warning, so that a timeout is never shown as good health.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 

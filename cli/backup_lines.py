@@ -3,8 +3,6 @@
 Invariant: a cluster without backups, recovery or schedules produces no lines, unless its time is ahead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import datetime
 

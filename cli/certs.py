@@ -1,7 +1,5 @@
 """`trizone certs`: create, renew and list the certificates of a cluster and of its private links."""
 
-from __future__ import annotations
-
 import json
 import re
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """`trizone compile`: builds the C extensions that make a cluster faster."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -4,8 +4,6 @@ Invariants: completions come from the files in the data directory and never from
 Errors are suppressed, because they would be printed into the line that the user is typing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any

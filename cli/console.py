@@ -3,8 +3,6 @@
 Invariant: printing never fails, because a closed terminal must not prevent a cluster from being stopped.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import select

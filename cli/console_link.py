@@ -4,8 +4,6 @@ Invariant: a link includes the fault token only if it is printed to a terminal o
 because redirected output often ends up in a log.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from urllib.parse import quote
 

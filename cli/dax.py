@@ -1,7 +1,5 @@
 """`trizone dax`: show the cache nodes and their hit rates, flush the caches, and change their TTLs."""
 
-from __future__ import annotations
-
 import json
 from typing import Annotated, Final
 

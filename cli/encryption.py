@@ -1,7 +1,5 @@
 """`trizone encryption`: show what is encrypted, and rotate the root key."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """`trizone explore`: find the faults that a test command does not survive."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ Invariants: every fault in a node expires automatically (`--for`), except a kill
 restarted node stays cut off. If a request to one node fails, the error is printed and the other nodes still get theirs.
 """
 
-from __future__ import annotations
-
 import inspect
 import json
 import secrets

@@ -4,8 +4,6 @@ The exit code is 0 if all checks pass and 1 if there is a violation. It is 2 if 
 undecided, because an undecided history must not count as correct.
 """
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from pathlib import Path
 from typing import Annotated, Any

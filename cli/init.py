@@ -3,8 +3,6 @@
 Invariants: the command starts no process, and never overwrites the user's settings file.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

@@ -4,8 +4,6 @@ The package imports this module before anything slow. Invariant: it changes the 
 process, and only if Ctrl-C would raise KeyboardInterrupt. An ignored (nohup) or handled signal is left alone.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

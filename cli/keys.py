@@ -1,7 +1,5 @@
 """`trizone keys`: shows whether a hot key or the capacity limits a table."""
 
-from __future__ import annotations
-
 import json
 import re
 from concurrent.futures import ThreadPoolExecutor

@@ -3,8 +3,6 @@
 Used by cli.main. Listing commands in the help, completing their names and suggesting one for a typo import nothing.
 """
 
-from __future__ import annotations
-
 import gc
 import pkgutil
 from collections.abc import Mapping, Sequence

@@ -5,8 +5,6 @@ with a next step, never a traceback. Every command pays for this module's import
 slow.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 

@@ -4,8 +4,6 @@ It queries a router's admin port, and only after a command has found nothing. If
 raised and the caller reports its original error.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial

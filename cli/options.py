@@ -1,7 +1,5 @@
 """Options and arguments that several commands share, so that their names, help and completion are consistent."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Annotated

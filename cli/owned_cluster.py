@@ -1,7 +1,5 @@
 """`trizone test-cluster`: a temporary cluster that belongs to the test library that started it."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """`trizone partition`: split a partition, or move its replicas."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict
 from typing import Annotated

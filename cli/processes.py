@@ -1,7 +1,5 @@
 """`trizone start`, `stop`, `kill` and `logs`: commands for one process or region of a local cluster."""
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 from typing import Annotated

@@ -1,7 +1,5 @@
 """Shows Raft in a terminal: the table of a partition's logs, the events as sentences, and `trizone status --watch`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Sequence
 from dataclasses import asdict

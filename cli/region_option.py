@@ -1,7 +1,5 @@
 """The `--region` option of commands that address one table."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """The directory that `--report` names, in which a load test or a chaos run saves its results."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError

@@ -1,7 +1,5 @@
 """`trizone requests`: shows the requests that the routers have logged."""
 
-from __future__ import annotations
-
 import json
 from contextlib import closing
 from typing import Annotated, Final

@@ -4,8 +4,6 @@ Invariant: nothing is deleted before the seed has been validated and, unless the
 agreed.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from contextlib import closing

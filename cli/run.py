@@ -1,7 +1,5 @@
 """`trizone run`: run a command against a temporary cluster."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable, Iterator

@@ -5,8 +5,6 @@ forever. Inside threading, it leaves a lock held. An import wraps it, and a dest
 code, the interrupt is deferred until the code returns or blocks in a wait.
 """
 
-from __future__ import annotations
-
 import signal
 import sys
 from types import CodeType, FrameType

@@ -1,7 +1,5 @@
 """`trizone replica` and `trizone index`: control how soon reads see writes, for testing applications."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

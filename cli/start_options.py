@@ -1,7 +1,5 @@
 """Options that are shared by the commands that start a cluster."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 from typing import Annotated

@@ -4,8 +4,6 @@ Invariants: a cluster that cannot accept writes is never reported as healthy. Th
 however broken the cluster is.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict
 from typing import Annotated

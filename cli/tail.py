@@ -3,8 +3,6 @@
 Invariant: each byte is printed once, even if the file is replaced by a new one with the same name.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """`trizone throttle`: shows and sets which tables refuse requests that exceed their capacity."""
 
-from __future__ import annotations
-
 import json
 from typing import Annotated, Final
 

@@ -3,8 +3,6 @@
 Invariant: a node that did not respond is reported as unreachable, never omitted silently.
 """
 
-from __future__ import annotations
-
 import json
 from contextlib import closing
 from datetime import UTC, datetime

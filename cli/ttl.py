@@ -1,7 +1,5 @@
 """`trizone ttl`: delete expired items on request."""
 
-from __future__ import annotations
-
 import typer
 
 from cli.console import say

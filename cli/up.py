@@ -1,7 +1,5 @@
 """`trizone up` and `trizone down`: start and stop a whole cluster of local processes."""
 
-from __future__ import annotations
-
 import signal
 import sys
 from contextlib import AbstractContextManager, nullcontext

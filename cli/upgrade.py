@@ -5,8 +5,6 @@ nodes. Invariants: no node is stopped while another replica is missing or behind
 only formats that the previous version can read, so a rollback is possible.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """`trizone version`. It does not use cli.options, which imports the settings models for shell completion."""
 
-from __future__ import annotations
-
 import importlib.metadata
 import json
 from typing import Annotated

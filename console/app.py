@@ -4,8 +4,6 @@ Invariants: only the page's files and the sign-in route are served without autho
 `/metrics` passes console.guard first. The console's responses carry headers that block other sites.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import closing, suppress
 from http import HTTPStatus

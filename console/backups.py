@@ -3,8 +3,6 @@
 Invariant: if the cluster never had a job, the report comes from the router's copy of the catalog and queries no node.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from hashlib import sha256

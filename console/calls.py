@@ -4,8 +4,6 @@ Invariants: these requests go through `Operations.dispatch` like any other, so t
 get. Only the calling thread blocks, never the event loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 from collections.abc import Callable

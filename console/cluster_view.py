@@ -4,8 +4,6 @@ Invariant: only reported state is shown. A node that did not respond is marked a
 only if it reports that role itself in the highest term.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass

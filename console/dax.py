@@ -3,8 +3,6 @@
 Invariant: in a cluster without DAX, this module opens no connections.
 """
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Ends the replica, index and stream delays and restores the links between regions, for *Heal all*."""
 
-from __future__ import annotations
-
 import orjson
 
 from console.loop_bridge import LoopBridge

@@ -3,8 +3,6 @@
 Invariant: the root key is only read in a cluster that has encrypted something.
 """
 
-from __future__ import annotations
-
 import orjson
 
 from console.loop_bridge import LoopBridge

@@ -1,7 +1,5 @@
 """Gathers the list of active faults (topology.status.faults) for the console's snapshots."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial

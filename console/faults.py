@@ -4,8 +4,6 @@ Invariants: every fault except a kill expires automatically. Every fault require
 router supplies only for its own user on its own machine.
 """
 
-from __future__ import annotations
-
 import hmac
 import secrets
 from collections.abc import Mapping

@@ -5,8 +5,6 @@ are three checks. The Host header must be a name that an attacker's DNS server c
 rebinding). The request's origin must be the console. A POST must carry the token that is embedded in the page.
 """
 
-from __future__ import annotations
-
 import hmac
 import ipaddress
 from collections.abc import Collection, Mapping

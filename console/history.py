@@ -3,8 +3,6 @@
 The history is recorded even while no page is open. It is bounded and kept in memory, so it is lost at a restart.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The endpoint of `trizone keys` and of the console's Capacity view."""
 
-from __future__ import annotations
-
 import threading
 from http import HTTPStatus
 from typing import Final

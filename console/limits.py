@@ -3,8 +3,6 @@
 Invariant: the console uses a bounded share of the router's and the nodes' resources, however many pages are open.
 """
 
-from __future__ import annotations
-
 # --- resources that peers can use ---------------------------------------------------------------------------------
 # Each connection has a thread. Excess connections are closed at once; a secure cluster first tries to drop an idle one.
 CONNECTIONS_MAX = 64

@@ -4,8 +4,6 @@ Invariants: requests are sent on schedule even while earlier ones hang. Each is 
 rules like a client's. The items have no attribute but KEY, so a table with any other key rejects them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

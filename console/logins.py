@@ -4,8 +4,6 @@ Invariants: a link starts at most one session; only digests of codes and cookies
 links or sessions of another.
 """
 
-from __future__ import annotations
-
 import secrets
 import threading
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 Invariant: the calling thread blocks for a bounded time, and the event loop never blocks.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine
 from concurrent.futures import Future

@@ -4,8 +4,6 @@ These calls run in the admin port's threads and do not use the data streams. Inv
 delay snapshots. Each node has at most one request in flight, and a late response is read at a later snapshot.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Mapping
 from contextlib import closing

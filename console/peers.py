@@ -4,8 +4,6 @@ The console supplies the fault token only for the router's own user. Invariant: 
 remote peer, a system other than Linux, a closed connection), the peer is treated as a different user.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import os
 import sys

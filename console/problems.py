@@ -4,8 +4,6 @@ The snapshot thread never waits for the result. A cluster without jobs or other 
 node.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from concurrent.futures import Future

@@ -1,7 +1,5 @@
 """Polls the nodes for a partition's replicas, logs and Raft events, but only when the console requests them."""
 
-from __future__ import annotations
-
 import copy
 import threading
 from collections.abc import Callable, Mapping

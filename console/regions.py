@@ -3,8 +3,6 @@
 Invariant: a scrape never contacts another region. Without global tables, it uses neither the event loop nor a node.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 

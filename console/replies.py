@@ -1,7 +1,5 @@
 """The responses of the admin port."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 
 

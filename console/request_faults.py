@@ -1,7 +1,5 @@
 """The endpoint that sets, lists and ends a router's rules for single requests (local.clients.request_faults)."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from typing import Final
 

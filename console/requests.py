@@ -5,8 +5,6 @@ unknown table cannot be checked, so only the root user sees its entries. If a de
 its entries are hidden from everyone, because the router would not notice that key being disabled.
 """
 
-from __future__ import annotations
-
 import secrets
 from http import HTTPStatus
 

@@ -4,8 +4,6 @@ Invariants: nothing is deleted unless the caller may delete every table; only th
 A reset is acknowledged before it has ended only if this router holds all requests until then.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from concurrent import futures

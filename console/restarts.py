@@ -3,8 +3,6 @@
 Invariant: at most one command runs for each node, and none outlives the router.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import threading

@@ -4,8 +4,6 @@ Invariant: the root user may use every route. It could delete any resource polic
 `trizone status` must work despite such a policy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from http import HTTPStatus
 

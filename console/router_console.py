@@ -4,8 +4,6 @@ Invariants: the function that `serve` returns closes everything that is opened h
 console's requests and its checks of background work.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import secrets

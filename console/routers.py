@@ -4,8 +4,6 @@ Invariant: a slow or unreachable router delays a read by at most limits.SNAPSHOT
 later snapshot.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait

@@ -4,8 +4,6 @@ Invariants: a path without an entry is not served. Some reports reveal facts abo
 allowed, on every table, the DynamoDB actions that reveal the same facts. A denial on one table denies the report.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final

@@ -4,8 +4,6 @@ Invariant: the event loop that serves DynamoDB clients does no I/O for this port
 occupies one thread for a bounded time.
 """
 
-from __future__ import annotations
-
 import io
 import math
 import socket

@@ -4,8 +4,6 @@ Invariants: on a cluster with an access file or certificates, a request without 
 looked up for every request, so a session follows changes to the access file and ends when its key is revoked.
 """
 
-from __future__ import annotations
-
 import hmac
 import math
 from collections.abc import Mapping

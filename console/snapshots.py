@@ -4,8 +4,6 @@ This code runs in the thread of console.watcher. Invariant: it never writes stat
 and reads such state only if it is a plain number or is replaced as a whole.
 """
 
-from __future__ import annotations
-
 import shlex
 import sys
 from collections.abc import Mapping

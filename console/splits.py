@@ -3,8 +3,6 @@
 Invariant: a request names its split point, so repeating it cannot split twice.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import asdict
 from typing import Any

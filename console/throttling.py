@@ -3,8 +3,6 @@
 Invariant: the response to a change names every connected router or cache node that may not obey it yet.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import closing
 from threading import Event

@@ -4,8 +4,6 @@ Invariant: only increases between two readings of the same router count. A route
 a while therefore causes no negative rate.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Sequence
 from itertools import pairwise

@@ -4,8 +4,6 @@ Invariant: however many pages are open, the nodes are polled by one thread at a 
 REPORT_CACHE_S. They are not polled while no page requests the report.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Mapping
 

@@ -3,8 +3,6 @@
 Invariant: only the admin port's thread blocks while it waits for a result. The event loop never blocks.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Iterable, Sequence

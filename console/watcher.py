@@ -4,8 +4,6 @@ While a page is open, the thread takes two snapshots a second. Otherwise it only
 with fewer requests.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Generator
 from typing import Protocol

@@ -1,7 +1,5 @@
 """The endpoint with which the control API steps a router through `failover_after_write` (local.control.failover)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from http import HTTPStatus
 

@@ -4,8 +4,6 @@ Clients cache these ids forever. Invariants: a list is durable before its id is 
 removed. An id is a hash of the names, so it keeps its meaning even if the data directory is deleted.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from collections.abc import Iterable

@@ -3,8 +3,6 @@
 Invariant: a scrape only reads, so at worst it sees a count that is a moment old.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final, get_args
 

@@ -1,7 +1,5 @@
 """The gRPC service at a cache node's `peer_port`: the streams of replicas, and requests from routers and commands."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

@@ -4,8 +4,6 @@ Run by compose.yaml, and used by deploy.secure. It adds the profile's cache node
 clusters with and without them share one cluster.yaml.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

@@ -3,8 +3,6 @@
 Every failure raises EngineError, with the end of the command's output if it has any.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -5,8 +5,6 @@ Directories that still hold a cluster member are chosen first. Scaling the servi
 whose containers were deleted before they could leave.
 """
 
-from __future__ import annotations
-
 import fcntl
 import itertools
 import os

@@ -4,8 +4,6 @@ An image is tagged with a digest of its sources, so a test never runs stale code
 directory, where they appear only once they are complete.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

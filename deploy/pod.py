@@ -4,8 +4,6 @@ Run by the nodes' StatefulSets. Invariant: a node is removed from the cluster on
 pod was scaled away. In every other case it keeps its replicas, because its pod may come back.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -3,8 +3,6 @@
 They are found by the labels that both versions of Compose set.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor

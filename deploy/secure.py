@@ -4,8 +4,6 @@ Run by secure.yaml and kubernetes/secure. It adds the `security` section to the 
 secure clusters share one cluster.yaml. Invariant: without --issue, it neither reads nor creates a secret.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import stat

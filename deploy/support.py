@@ -4,8 +4,6 @@ If no registry is reachable, HAProxy and Prometheus are installed from Debian pa
 service whose image is unavailable is always reported with the reason.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from dataclasses import dataclass

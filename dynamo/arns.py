@@ -4,8 +4,6 @@ A process serves one cluster, so it calls `use_account` once, after it has read 
 a constant: modules are imported before that call.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -3,8 +3,6 @@
 Sizes are measured by dynamo.values.item_size. Source: developer guide, "DynamoDB read and write operations".
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -4,8 +4,6 @@ Invariant: messages match DynamoDB's recorded responses exactly. Whether an erro
 on which side has to fix the cause, not on where it was detected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -4,8 +4,6 @@ The sweeper calls `may_be_expired` on every row, without decoding it. That check
 negatives. The leader then calls `is_expired` on the latest item, so an item whose TTL was extended is kept.
 """
 
-from __future__ import annotations
-
 from decimal import Decimal, InvalidOperation
 from typing import Final
 

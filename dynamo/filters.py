@@ -4,8 +4,6 @@ A dot in a key separates the parts of a path, in patterns and in events: `{"a.b"
 Invariant: an invalid pattern is rejected when it is compiled. A compiled pattern never raises and never backtracks.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import operator
 import re

@@ -16,8 +16,6 @@ A global index of an encrypted table has a `hash_key`, and both partition keys a
     global   index partition key hash | sort attributes, delimited | table partition key hash | table sort key
 """
 
-from __future__ import annotations
-
 from binascii import a2b_base64
 from collections.abc import Iterable
 from dataclasses import dataclass, field

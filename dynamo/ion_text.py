@@ -3,8 +3,6 @@
 Invariant: the text is a single line, and any Ion reader decodes it to the same item.
 """
 
-from __future__ import annotations
-
 import re
 from decimal import Decimal
 from typing import Any, Final

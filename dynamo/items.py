@@ -3,8 +3,6 @@
 Invariant: results and errors are the same as those of dynamo.values, which handles all other items.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from dynamo import numbers

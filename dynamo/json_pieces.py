@@ -3,8 +3,6 @@
 Invariant: a text either parses to the same value as with orjson.loads, or is rejected.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

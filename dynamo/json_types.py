@@ -4,8 +4,6 @@ Except for `check_base64`, typical requests never reach this code, so it favours
 from DynamoDB responses recorded by the dynalite test suite. An unexpected JSON array gets an error without a message.
 """
 
-from __future__ import annotations
-
 from binascii import Error as Base64Error
 from binascii import a2b_base64, b2a_base64
 from collections.abc import Mapping

@@ -9,8 +9,6 @@ S and B partition keys escape 0x00 as 0x00 0xFF and end with 0x00 0x01. Encoded 
 table that was created encrypted also mixes a secret into the hash, so that the hash cannot confirm a guessed key.
 """
 
-from __future__ import annotations
-
 from binascii import a2b_base64, b2a_base64
 from dataclasses import dataclass, field
 from hashlib import blake2b

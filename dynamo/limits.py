@@ -3,8 +3,6 @@
 Source: developer guide, "Quotas in Amazon DynamoDB".
 """
 
-from __future__ import annotations
-
 # Attribute names (UTF-8) plus values, as measured by dynamo.values.item_size.
 ITEM_BYTES_MAX = 400 * 1024
 PARTITION_KEY_BYTES_MAX = 2048

@@ -4,8 +4,6 @@ Invariant: equal numbers have the same string (no exponent, no redundant zeros, 
 string equality. Arithmetic is exact, and fails rather than rounds.
 """
 
-from __future__ import annotations
-
 import re
 from decimal import Context, Decimal
 from typing import Final

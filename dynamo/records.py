@@ -6,8 +6,6 @@ measured once, when its record is built, so paging, capacity accounting and limi
     size in bytes by DynamoDB's rules (4 bytes, big-endian) | canonical item JSON
 """
 
-from __future__ import annotations
-
 import struct
 import zlib
 from typing import Final

@@ -3,8 +3,6 @@
 Source: API reference, ThrottlingReason and TransactionCanceledException.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import Enum
 from typing import Final, NamedTuple

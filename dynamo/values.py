@@ -5,8 +5,6 @@ duplicates, so stored JSON can be copied into a response unchanged. As in Dynamo
 is reported before any invalid content.
 """
 
-from __future__ import annotations
-
 import json
 from binascii import a2b_base64
 from collections.abc import Callable, Iterable

@@ -8,8 +8,6 @@ record's size ends its JSON, so a value can be decoded without the index definit
 The size in the record includes the vector.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ DynamoDB replaced its request validation during 2026, one operation at a time. C
 older message; the operations in `_PREFIXES` pass their request errors through `reworded`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from dynamo.errors import DynamoError, validation

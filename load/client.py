@@ -4,8 +4,6 @@ Invariants: a client has at most one operation in flight. When `run` returns, ev
 including those that were due but never sent.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ Invariant: a difference counts as real only if it exceeds the variation between 
 are too short to estimate that variation are reported as such.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, fields

@@ -5,8 +5,6 @@ except an insert increments the item's `rev`, so acknowledged writes can be coun
 writers (load.ledger).
 """
 
-from __future__ import annotations
-
 import re
 from array import array
 from bisect import bisect

@@ -7,8 +7,6 @@ The PyPI package for this format is not used because it has wheels for only one 
 on the others.
 """
 
-from __future__ import annotations
-
 import base64
 import struct
 import zlib

@@ -7,8 +7,6 @@ Invariants: a latency is never dropped, and one above the maximum is recorded as
 readable by any HDR histogram tool (format V2, base64, in microseconds; see load.hdr_format).
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

@@ -7,8 +7,6 @@ The distributions are those of YCSB's core package (Cooper et al., "Benchmarking
 2010). Zipfian sampling follows Gray et al., "Quickly Generating Billion-Record Synthetic Databases" (1994).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Protocol

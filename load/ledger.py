@@ -7,8 +7,6 @@ Every update increments its item's `rev`. So regardless of concurrent writers, `
 acknowledged updates, and at most that number plus the unknown updates.
 """
 
-from __future__ import annotations
-
 import json
 from array import array
 from pathlib import Path

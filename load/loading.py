@@ -4,8 +4,6 @@ Invariants: either every item is written, or LoadingFailed gives the reason. Wit
 so a delayed attempt cannot undo a later update.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 

@@ -3,8 +3,6 @@
 Every invalid option raises a CommandError whose hint explains how to correct it.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -4,8 +4,6 @@ Each completed second is sent to load.totals as one JSON document. Invariant: ev
 in the latencies or as an error.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from dataclasses import dataclass, field

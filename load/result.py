@@ -3,8 +3,6 @@
 Invariant: the result is self-contained, so reports and comparisons need no other input.
 """
 
-from __future__ import annotations
-
 import csv
 import io
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ Invariants: however the run ends, no worker is left running. A table that was cr
 user keeps it or `trizone keys` needs it. An interrupted run returns what it has measured so far.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import platform

@@ -1,7 +1,5 @@
 """Saves the files of a load test: result.json, result.csv and report.html. Each is written atomically."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from load.report import render

@@ -5,8 +5,6 @@ latency is measured from that time. A server stall of one second therefore affec
 second, not only those in flight. This avoids the coordinated omission of closed loops.
 """
 
-from __future__ import annotations
-
 import math
 from random import Random
 from typing import Protocol

@@ -3,8 +3,6 @@
 Invariant: each step begins at a whole second, so no second belongs to two steps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 

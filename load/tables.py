@@ -3,8 +3,6 @@
 Invariants: a run deletes only a table that it created, and writes only to one whose items all come from load tests.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Recognizes throttled requests and names their reasons. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

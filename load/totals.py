@@ -3,8 +3,6 @@
 Invariant: a rate divides only the operations that ended within a period by the length of that period.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import replace

@@ -3,8 +3,6 @@
 Invariant: a transfer debits and credits the same amount, so the balances always add up to the opening balances.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

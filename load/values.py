@@ -4,8 +4,6 @@ A value starts with its item's number and an offset into a pool of random text, 
 This reveals a single changed character, or a value that is stored in the wrong item.
 """
 
-from __future__ import annotations
-
 import re
 from random import Random
 

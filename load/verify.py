@@ -4,8 +4,6 @@ Invariants: an item is checked only against its ledger entry and its own content
 counted as unread, never as correct.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

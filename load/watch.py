@@ -3,8 +3,6 @@
 Invariant: polling runs on threads of the coordinating process, which neither sends nor times the measured requests.
 """
 
-from __future__ import annotations
-
 import threading
 from dataclasses import replace
 

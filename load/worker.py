@@ -4,8 +4,6 @@ Invariants: the worker exits when its input closes, so a killed `trizone load` l
 process handles Ctrl-C and sends `stop`. The worker reports its counts every second and at the end.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import sys

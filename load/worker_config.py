@@ -5,8 +5,6 @@ responds with events. Invariant: times in these messages come from the machine's
 share.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from pydantic import TypeAdapter

@@ -4,8 +4,6 @@ Invariants: all workers go through each phase together. If a worker fails or exi
 No worker is left running after `close`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from typing import Any

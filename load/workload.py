@@ -3,8 +3,6 @@
 Invariant: any workload that loads can be run, because impossible settings are rejected here.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated, Any, Literal
 

@@ -4,8 +4,6 @@ A new node is started with `--data DIR --join HOST:PORT --az AZ`. Exit status: 0
 node was removed from the cluster, 1 if it could not continue safely, 2 for invalid settings or a refused join.
 """
 
-from __future__ import annotations
-
 import sys
 from contextlib import nullcontext
 

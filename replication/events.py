@@ -3,8 +3,6 @@
 Invariants: events are kept only in memory, and nothing in Raft reads them. Ordinary appends and heartbeats record none.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Invariant: every method of a replica is called on the node's event loop and retu
 by a callback, at most once.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from dataclasses import dataclass, field

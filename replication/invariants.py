@@ -3,8 +3,6 @@
 Each check is an `if` at the place where its invariant can break. `assert` is not used, because `python -O` removes it.
 """
 
-from __future__ import annotations
-
 
 class RaftInvariantBroken(Exception):
     """A replica has violated a guarantee of Raft. The process must stop before it damages data."""

@@ -4,8 +4,6 @@ node.hosting.latency_watch keeps it up to date. Invariant: it only affects timin
 follower, never what counts as a quorum.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable
 

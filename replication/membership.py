@@ -5,8 +5,6 @@ A membership is a log entry, and takes effect as soon as it is in a log, committ
 Invariant: consecutive memberships differ by at most one voter, and any two of their quorums overlap.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterable
 from dataclasses import dataclass, replace

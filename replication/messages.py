@@ -4,8 +4,6 @@ Invariant: every message of a group carries its term, so that a stale message ca
 acknowledgements carry no term.
 """
 
-from __future__ import annotations
-
 import enum
 import struct
 import zlib

@@ -4,8 +4,6 @@ A refused proposal has no outcome: `propose` returns None, and nothing is append
 ErrNotLeader and ErrLeadershipLost in hashicorp/raft.
 """
 
-from __future__ import annotations
-
 import enum
 
 

@@ -3,8 +3,6 @@
 The node implements them, and the simulation has in-memory versions.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple, Protocol

@@ -3,8 +3,6 @@
 Invariant: counting costs the hot path a few additions, never a label lookup or a lock.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from typing import Final

@@ -3,8 +3,6 @@
 Invariant: everything in the router that can grow has a limit here or in cluster.yaml, and a defined behaviour at it.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 # --- HTTP: memory per client -----------------------------------------------------------------------------------------

@@ -3,8 +3,6 @@
 Invariant: a scrape only reads integers, so at worst it sees a count that is a moment old.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ Before 6.2, cbor2 cannot restrict tags and map keys, so this module reads the co
 reads only the scalars. That is slower, but Intel Macs have no wheel after 5.9.
 """
 
-from __future__ import annotations
-
 import io
 from collections.abc import Callable, Mapping
 from typing import Any, Final

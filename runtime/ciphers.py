@@ -3,8 +3,6 @@
 `cryptography` is imported on first use, so that a process that encrypts nothing does not pay for it.
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Callable
 from typing import Final, Protocol

@@ -4,8 +4,6 @@ Invariant: nodes and routers read the time only through a `Clock`, so that the s
 virtual time. tests/tidy lists the tools that may call `time` directly.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from functools import partial

@@ -5,8 +5,6 @@ not on the import path. Invariant: either all extensions are used or none, and o
 current sources.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

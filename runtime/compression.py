@@ -1,7 +1,5 @@
 """Decompression of gzip and deflate data from clients, with limits on the output and on the work. Pure."""
 
-from __future__ import annotations
-
 import zlib
 from typing import Final
 

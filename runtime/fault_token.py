@@ -4,8 +4,6 @@ Nodes read it at startup to check callers, and routers read it so that the conso
 comes from an owner-only file or an environment variable, never from an argument, which every local user can see.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

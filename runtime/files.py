@@ -1,7 +1,5 @@
 """Bounded reads and atomic replacement of small files, file extensions, and the free space on a disk."""
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tunes the garbage collector and the memory allocator of a server process."""
 
-from __future__ import annotations
-
 import gc
 
 from runtime.system.machine import call_glibc

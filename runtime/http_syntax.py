@@ -3,8 +3,6 @@
 Invariant: a chunked body has only one possible end, so a proxy cannot disagree about where the next request starts.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

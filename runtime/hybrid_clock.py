@@ -1,7 +1,5 @@
 """The hybrid logical clock that timestamps log entries. All replicas on a node share one clock."""
 
-from __future__ import annotations
-
 from runtime.clock import Clock
 
 

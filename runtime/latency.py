@@ -4,8 +4,6 @@ Invariants: a part becomes slow only if every recent sample of it is clearly wor
 alternative. Time that a process spends on other work does not count, because its load would move with its leaderships.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 from typing import Final

@@ -4,8 +4,6 @@ Invariants: `localhost` reaches a local server whether the client resolves it to
 without IPv6 is not an error.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 from functools import cache

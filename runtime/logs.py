@@ -4,8 +4,6 @@ Invariants: a log call never raises, so a full disk or a closed pipe loses lines
 Callers do not format messages: the event name is a constant, and everything else is a field.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import os

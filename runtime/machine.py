@@ -1,7 +1,5 @@
 """Identifies the machine that this process runs on, and measures the process's CPU time."""
 
-from __future__ import annotations
-
 import hashlib
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Tracks the memory that a process holds for requests in flight."""
 
-from __future__ import annotations
-
 from typing import Final
 
 

@@ -4,8 +4,6 @@ Invariants: jobs run one at a time in the order of submission, the queue is boun
 delivered on the event loop.
 """
 
-from __future__ import annotations
-
 import queue
 import threading
 import time

@@ -1,7 +1,5 @@
 """Raises the limit on open files and connections to what the settings need, as far as the system allows."""
 
-from __future__ import annotations
-
 import resource
 from collections.abc import Callable
 

@@ -5,8 +5,6 @@ millisecond resolution (uvloop rounds 0.5 ms down to zero), so the pacer uses a 
 streams of a process, and overlapping pauses end together. Invariant: every waiter is woken, at the latest by `close`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable

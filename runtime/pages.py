@@ -3,8 +3,6 @@
 A token identifies the last entry of its page, so entries that are added or deleted later do not shift the next page.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final
 

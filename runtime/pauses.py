@@ -4,8 +4,6 @@ A helper process times each pause. Its command line tells others how long is lef
 Invariant: a paused process always resumes, because the helper that sends SIGSTOP also sends SIGCONT.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

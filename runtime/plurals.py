@@ -1,7 +1,5 @@
 """Formats counts and lists for use in sentences."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 

@@ -4,8 +4,6 @@ Its file has one version per line, oldest first, each 32 bytes in base64. Rotati
 is never changed or removed, and the file is only created on request, so a missing key is reported instead of replaced.
 """
 
-from __future__ import annotations
-
 import base64
 import errno
 import os

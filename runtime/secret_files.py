@@ -1,7 +1,5 @@
 """Small files that hold keys, and an in-memory implementation for tests and the simulation."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import stat

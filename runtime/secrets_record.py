@@ -3,8 +3,6 @@
 Invariant: a record applies only to the directory that it names, so a copy never uses the secrets of its original.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from enum import IntEnum

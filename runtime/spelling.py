@@ -1,7 +1,5 @@
 """Suggests the name that a user probably meant, for error messages about unknown names. Pure."""
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Collection, Iterable
 

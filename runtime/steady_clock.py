@@ -4,8 +4,6 @@ A clock that is briefly ahead must not delete data permanently, so a jump is acc
 sleep of the machine is not a jump, because the continuous clock advances with the wall clock.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from runtime.clock import Clock

@@ -1,7 +1,5 @@
 """Stops a server process on SIGTERM or SIGINT, when a background task fails, or when its directory is gone."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -4,8 +4,6 @@ Invariant: every task has an owner that closes it, and no task fails silently. I
 failure stops the process through `on_failure`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any

@@ -4,8 +4,6 @@ Invariants: the encoding is detected from a byte order mark or the zero bytes of
 UTF-8. Anything ambiguous, such as a code page, is rejected with its line number and never guessed.
 """
 
-from __future__ import annotations
-
 import codecs
 import gzip
 import io

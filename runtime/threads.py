@@ -3,8 +3,6 @@
 Invariant: a call that hangs occupies only one thread and, unlike a call in an executor, does not delay process exit.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Keeps a container from storing a secret in a place that is deleted with the container."""
 
-from __future__ import annotations
-
 import errno
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A threaded WSGI server for a node's metrics port and a router's admin port."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 import threading

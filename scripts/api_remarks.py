@@ -4,8 +4,6 @@ Used by scripts.generate_api_support and by the test of docs/reference/api_suppo
 remark supports every request parameter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -3,8 +3,6 @@
 Run by `make wheels-check`. It reads the file lists of the package index that pip is configured with.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -4,8 +4,6 @@ Run by `make api-support`. The page lists an operation as supported only if rout
 with `page()`, and each operation with the response to a real request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 

@@ -4,8 +4,6 @@ Run by `make chaos-page` with the runs' directories. All values come from result
 left unchanged.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterable

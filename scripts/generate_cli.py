@@ -4,8 +4,6 @@ Run by `make cli-reference`. Invariant: the page has every command and option, w
 docs/reference/faults.md has that text. A test compares the page with `page()`.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping

@@ -4,8 +4,6 @@ Run `python -m scripts.generate_dashboards`. Tests check that the files are up t
 real cluster.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterator, Mapping, Sequence

@@ -3,8 +3,6 @@
 Run by `make fault-reference`. A scenario key is described by the comment above its field, or else in the notes.
 """
 
-from __future__ import annotations
-
 import inspect
 import re
 import textwrap

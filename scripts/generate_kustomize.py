@@ -4,8 +4,6 @@ The files that users edit (kustomization.yaml, cluster.yaml, objects/claim.yaml)
 by hand. A test checks that Kustomize builds the same objects from them as the chart does.
 """
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 from typing import Any, Final

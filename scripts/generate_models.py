@@ -3,8 +3,6 @@
 Run `python -m scripts.generate_models` after changing botocore's version in requirements.lock.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final, get_args
 

@@ -4,8 +4,6 @@ Run by `make settings`. Ranges and defaults come from the schema, and each confl
 A test compares the page with `page()`.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from pathlib import Path

@@ -3,8 +3,6 @@
 Run by `make stubs` and, with `--check`, by `make check`.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 import tempfile

@@ -4,8 +4,6 @@ The script starts a cluster, kills one node, writes items, and restarts the node
 on that node has no lag. The results are in docs/chaos/operating_under_fault.md.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

@@ -3,8 +3,6 @@
 Used by scripts.generate_settings. Invariant: REMARKS has exactly the keys that topology.settings.cluster defines.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Any

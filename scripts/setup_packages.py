@@ -4,8 +4,6 @@ pip alone prints a hundred lines or, with --quiet, nothing for minutes. The Make
 environment, so it uses only the standard library. pip's errors and exit status are passed through.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -3,8 +3,6 @@
 Files mapped in pyproject.toml would also be copied by an editable install, and those copies would become stale.
 """
 
-from __future__ import annotations
-
 import runpy
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Wrap the text of the generated reference pages."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 

@@ -3,8 +3,6 @@
 Invariant: a private link has its own connections, limits and counts, and offers nothing to other routers.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable
 from dataclasses import dataclass

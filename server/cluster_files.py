@@ -1,7 +1,5 @@
 """The options and files from which routers, workers and cache nodes learn about their cluster."""
 
-from __future__ import annotations
-
 import argparse
 from pathlib import Path
 

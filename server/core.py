@@ -4,8 +4,6 @@ Real processes pass in the system's clock and network, and the simulation passes
 uses only the clock, randomness and connections that are passed to it.
 """
 
-from __future__ import annotations
-
 import random
 import uuid
 from collections.abc import Callable, Mapping

@@ -3,8 +3,6 @@
 Exit status: 0 after SIGTERM, 1 if it cannot run (the reason is the last line on standard error), 2 for wrong arguments.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 

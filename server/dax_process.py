@@ -4,8 +4,6 @@ Invariant: the shutdown order lets requests finish. The node closes its client p
 closes its streams to the storage nodes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import sys

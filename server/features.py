@@ -1,7 +1,5 @@
 """The list of features, and the tables that routers and workers build from it."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 from typing import Final

@@ -4,8 +4,6 @@ Invariant: the file is only a hint. A process still starts if the file is missin
 keeps serving if it cannot be written.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

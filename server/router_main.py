@@ -4,8 +4,6 @@ Exit status: 0 after SIGTERM, 1 if it cannot run (the reason is the last line on
 SIGUSR1 announces a stop: from then on, the router closes each HTTP connection after a response.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from pathlib import Path

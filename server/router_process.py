@@ -4,8 +4,6 @@ Invariant: the shutdown order lets requests in flight finish. The router stops a
 remaining responses, and then closes its streams to the nodes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import signal

@@ -4,8 +4,6 @@ The new router connects to the nodes first, so the ports are unavailable for onl
 closes its ports as soon as it is told to stop, and drains its connections while the new router serves new ones.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

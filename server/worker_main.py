@@ -4,8 +4,6 @@ The worker stops on SIGTERM or when its standard input closes. Before it exits f
 catalog version that it saw back to that descriptor, for services.jobs.supervisor.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os

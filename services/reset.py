@@ -4,8 +4,6 @@ Invariants: jobs are stopped before their tables disappear. Every step is idempo
 is a job to stop. A backup that another cluster made is never deleted.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress

@@ -4,8 +4,6 @@ The exit status is 0 if every seed passed, 1 after a violation, an undecided his
 arguments and 130 after Ctrl-C. A failure prints the command that reproduces it.
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import sys

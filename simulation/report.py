@@ -1,7 +1,5 @@
 """The result and the counters of one run."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 

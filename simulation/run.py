@@ -4,8 +4,6 @@ At the end of a run, every fault is healed. The cluster must then become quiesce
 acknowledged write, and hold nothing that the clients' requests do not explain.
 """
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial

@@ -3,8 +3,6 @@
 It exits when its input ends, so it cannot outlive its parent. An exception in a run fails only that seed.
 """
 
-from __future__ import annotations
-
 import gc
 import signal
 import sys

@@ -3,8 +3,6 @@
 Fixtures import the harness themselves, so that tests which do not use it do not pay for the import.
 """
 
-from __future__ import annotations
-
 import gc
 import logging
 import os

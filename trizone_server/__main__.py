@@ -1,7 +1,5 @@
 """The `trizone` command: the entry point of the distribution, and `python -m trizone_server`."""
 
-from __future__ import annotations
-
 import atexit
 import gc
 import os

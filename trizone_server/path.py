@@ -5,8 +5,6 @@ nests Trizone's packages inside this one, where only Trizone's processes see the
 on PYTHONPATH may shadow Trizone's modules or their dependencies.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ This equals `python -m node` in the repository, but works from any folder and in
 Trizone process gets this command line from local.base.processes.module_command.
 """
 
-from __future__ import annotations
-
 import runpy
 import sys
 from types import ModuleType

@@ -5,8 +5,6 @@ image is a record (dynamo.records), and is empty if the stream's view omits it. 
 three replicas encode every write, and protobuf would account for a quarter of a stream's cost.
 """
 
-from __future__ import annotations
-
 import struct
 from typing import Final
 

@@ -4,8 +4,6 @@ After a failure, gRPC rejects calls until its next connection attempt, which on 
 later. A new channel connects on its first call, so a channel is replaced once it finds the server unavailable.
 """
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Mapping

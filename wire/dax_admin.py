@@ -1,7 +1,5 @@
 """A blocking client that gets the status of cache nodes, flushes their caches or reloads their parameters."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from wire.channels import Channels, node_reply

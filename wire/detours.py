@@ -5,8 +5,6 @@ protocol as on a direct stream. Invariant: nothing is sent until a caller suspec
 the direct link is about as fast again.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping

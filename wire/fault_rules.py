@@ -3,8 +3,6 @@
 Invariant: every rule expires after `for_s`, so the fault ends even if the process that set it dies.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Collection, Mapping
 from itertools import product

@@ -3,8 +3,6 @@
 Concatenating serialized messages merges them, so framed fields can simply be joined.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 _LENGTH_DELIMITED: Final = 2

@@ -3,8 +3,6 @@
 A request is sent once, and only to the given server: there are no retries, proxies or redirects.
 """
 
-from __future__ import annotations
-
 import select
 import ssl
 import threading

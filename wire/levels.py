@@ -6,8 +6,6 @@ to messages, log entries, catalog commands or stored records is listed here with
 checks that level before writing it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from types import MappingProxyType
 

@@ -1,7 +1,5 @@
 """The listening sockets of one port on the event loop, with or without TLS."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """The port at which a storage node or a cache node serves its Prometheus metrics, and a node its readiness."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable
 from concurrent.futures import CancelledError

@@ -4,8 +4,6 @@ Invariant: every kind that is sent has a row here, and the sets below are never 
 and nodes always classify an operation the same way.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import Final, NamedTuple

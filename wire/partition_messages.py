@@ -4,8 +4,6 @@ They travel on the same streams as Raft messages (replication.transport), addres
 detour (node.relay). Invariant: each message is self-contained, and may be lost, delayed, reordered or duplicated.
 """
 
-from __future__ import annotations
-
 import enum
 import zlib
 

@@ -1,7 +1,5 @@
 """Queries all nodes concurrently for the Raft state and the recent events of their replicas."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import grpc

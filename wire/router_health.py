@@ -4,8 +4,6 @@ The router's HTTP port serves it at HEALTH_PATH. The commands and the consoles s
 Invariant: a check always returns a RouterHealth, which contains the reason for any failure.
 """
 
-from __future__ import annotations
-
 import json
 import ssl
 from contextlib import closing

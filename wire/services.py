@@ -3,8 +3,6 @@
 A new method also needs an entry in wire.tls_roles.METHOD_ROLES.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
 

@@ -4,8 +4,6 @@ Invariants: changed files take effect with the next connection, and unusable fil
 checks the server's role as well as its name before it sends a request.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

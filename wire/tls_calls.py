@@ -4,8 +4,6 @@ grpcio's own TLS cannot check the role in a server's certificate, and reports mo
 closed", so these calls run on wire.http2 in a background thread.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from concurrent.futures import Future

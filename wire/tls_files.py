@@ -4,8 +4,6 @@ Invariant: a context that is in use is never modified. Changed files produce a n
 check.
 """
 
-from __future__ import annotations
-
 import ssl
 import threading
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ Made by wire.tls.ServerTls. Invariants: a protocol is created only for a connect
 connection ends when its peer's certificate expires.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

@@ -3,8 +3,6 @@
 Invariant: on a port with TLS, a method that is missing from METHOD_ROLES is refused.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Any, Final

@@ -3,8 +3,6 @@
 Invariant: all nodes are queried concurrently, so a dead node delays the result by at most the timeout.
 """
 
-from __future__ import annotations
-
 import grpc
 
 from wire import data_pb2 as pb

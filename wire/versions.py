@@ -4,8 +4,6 @@ The layout is hybrid time(8) | offset among the writes at that time(2) | id of t
 compare as bytes. Time 0 occurs only for an item without a stored version (RegionOutbox.implied_version).
 """
 
-from __future__ import annotations
-
 import struct
 from typing import Final
 

@@ -4,8 +4,6 @@ Invariants: every part and every size gets a new cluster. Ratios are medians ove
 which swap roles in each round. Items are random text, because compressible data would favour the archive.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import shutil

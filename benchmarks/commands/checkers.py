@@ -4,8 +4,6 @@ Each case checks valid histories from a fixed seed, and then the same ones with 
 search to try everything.
 """
 
-from __future__ import annotations
-
 import random
 import time
 from collections import Counter

@@ -3,8 +3,6 @@
 Invariant: the node's own counters must confirm that all reported hits were hits, and all misses were misses.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import statistics

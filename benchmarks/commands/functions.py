@@ -3,8 +3,6 @@
 Invariant: writes are sent at random times, so that they do not fall into step with the worker's polling.
 """
 
-from __future__ import annotations
-
 import random
 import statistics
 import tempfile

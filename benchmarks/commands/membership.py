@@ -4,8 +4,6 @@ Invariants: all parts share one temporary cluster, which has three nodes at the 
 bytes, so compression cannot make a copy look faster than it is.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import signal

@@ -4,8 +4,6 @@
 README's figures are taken from the page, so the two never contradict each other. A test compares them.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import statistics

@@ -7,8 +7,6 @@ The speed of a shared machine changes within seconds, so only consecutive runs a
 is a median over such pairs of runs, and the clusters take turns to run first.
 """
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import statistics

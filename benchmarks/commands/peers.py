@@ -8,8 +8,6 @@ The exit status is 0 if Trizone was measured without a failed operation, even if
 It is 1 after a failure or Ctrl-C, and 2 for invalid arguments.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import tempfile

@@ -5,8 +5,6 @@ arrives, reads it with GetItem, Query or a global index in turn. Invariants: eve
 finds the item has seen that write. No read is retried.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

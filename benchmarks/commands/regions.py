@@ -4,8 +4,6 @@ Invariant: the next run starts only after the other region has caught up, and th
 that the other region cannot sustain would be misleading.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os

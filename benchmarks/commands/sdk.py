@@ -5,8 +5,6 @@ one thread and connection per concurrent operation. Invariant: both perform the 
 failed operation ends the run.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

@@ -4,8 +4,6 @@ Invariants: each cluster splits each of its initial partitions once, so the peak
 of both halves have their own connections, and a probe's latency counts from the time at which it was due.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

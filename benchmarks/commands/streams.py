@@ -4,8 +4,6 @@ Invariants: ratios are medians over consecutive runs on one cluster. Both tables
 them change their item, because a put that changes nothing produces no record.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import shutil

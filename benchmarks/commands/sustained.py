@@ -5,8 +5,6 @@ The same generator sends the same keys and values to both. Invariant: an error o
 becomes a figure.
 """
 
-from __future__ import annotations
-
 import argparse
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence

@@ -5,8 +5,6 @@ machine's speed affects both. Costs are the CPU time of all of a cluster's proce
 It then runs one cluster with many nodes and one with many partitions.
 """
 
-from __future__ import annotations
-
 import argparse
 import statistics
 from collections.abc import Callable, Sequence

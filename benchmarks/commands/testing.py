@@ -4,8 +4,6 @@ Measures the time to the first response, the fixture of each test, memory, and a
 --base, it also compares start-up times with another commit. Invariant: a suite that fails yields no figure.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -6,8 +6,6 @@ request in flight on each. Errors are counted separately, and never as throughpu
 The exit status is 0 if no operation failed, 1 after a failure or Ctrl-C, and 2 for invalid arguments.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import shutil

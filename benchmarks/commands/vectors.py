@@ -3,8 +3,6 @@
 Invariant: a search is timed only after its results have been checked against NumPy's.
 """
 
-from __future__ import annotations
-
 import json
 import statistics
 import timeit

@@ -3,8 +3,6 @@
 Only that version's Makefile, cluster.yaml and `trizone` command are used, so the layout of its sources does not matter.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tempfile

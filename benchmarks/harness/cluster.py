@@ -4,8 +4,6 @@ Invariant: a temporary cluster has its own directory and free ports, and uses th
 Nothing of it remains afterwards, except for the directory of a cluster that failed to start.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import shutil

@@ -1,7 +1,5 @@
 """Measures the disk space that the same items take with and without encryption."""
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Samples the memory of a cluster's processes to find its peak."""
 
-from __future__ import annotations
-
 import threading
 from collections import Counter
 from collections.abc import Iterator

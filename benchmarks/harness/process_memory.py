@@ -1,7 +1,5 @@
 """The memory of processes that share pages. The suite's pytest uses this module, so it imports no server code."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """What all subcommands share: their argument parser, their output, and the handling of errors and Ctrl-C."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import platform

@@ -1,7 +1,5 @@
 """Reports the cost of a feature as the ratio of the rates with and without it. Pure."""
 
-from __future__ import annotations
-
 import math
 import statistics
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Starts an open cluster and a secured one, for measuring the cost of access control."""
 
-from __future__ import annotations
-
 import secrets
 import tempfile
 from collections.abc import Iterator

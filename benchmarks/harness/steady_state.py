@@ -4,8 +4,6 @@ A new Trizone node may still hold all of a small table in its memtable, where a 
 there are table files.
 """
 
-from __future__ import annotations
-
 from benchmarks.harness.cluster import Target
 from benchmarks.load.generators import CpuMeter, Generator, Load
 from benchmarks.load.requests import OPERATIONS

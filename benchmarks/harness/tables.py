@@ -4,8 +4,6 @@ Invariant: a table is measured only after strong reads have returned the loaded 
 2xx status would count as throughput.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -7,8 +7,6 @@ Invariants: only temporary clusters are paused, and all are resumed at the end, 
 to the time that a cluster ran. Latencies are meaningless, and periodic work happens more often per operation.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import time

@@ -1,7 +1,5 @@
 """Starts a cluster as users do, with `trizone up` of this or another version. Nothing of it remains afterwards."""
 
-from __future__ import annotations
-
 import sys
 import tempfile
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@ Each has one request in flight. Both parse only enough of a response to see whet
 about the same.
 """
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from typing import cast

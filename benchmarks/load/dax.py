@@ -1,7 +1,5 @@
 """Sends closed-loop load over HTTP or the DAX protocol from this process, so that both get the same generator."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, NamedTuple

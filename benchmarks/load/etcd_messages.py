@@ -1,7 +1,5 @@
 """etcd's gRPC requests, encoded by hand so that the benchmarks need no stubs for them. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from wire.fields import framed

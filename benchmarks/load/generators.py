@@ -4,8 +4,6 @@ Invariants: no generator outlives the call that started it. If a generator fails
 no figures.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -4,8 +4,6 @@ gRPC reports errors with the HTTP status 200, so a run counts only if its respon
 request body, so all requests use the same key. That costs etcd no more than many keys do.
 """
 
-from __future__ import annotations
-
 import math
 import re
 import tempfile

@@ -1,7 +1,5 @@
 """Requests that are built when they are sent, for tables whose requests would not fit into memory. Pure."""
 
-from __future__ import annotations
-
 import random
 from base64 import b64encode
 from collections.abc import Sequence

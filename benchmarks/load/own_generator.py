@@ -8,8 +8,6 @@ Invariants: latency runs from writing a request, or with a fixed rate from when 
 complete. A response without a 2xx status counts only as an error.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

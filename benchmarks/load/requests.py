@@ -4,8 +4,6 @@ Invariants: the same arguments give the same bytes, so that two runs send the sa
 clock starts.
 """
 
-from __future__ import annotations
-
 import json
 import random
 from base64 import b64encode

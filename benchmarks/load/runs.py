@@ -5,8 +5,6 @@ never affect when a request is due, and latency counts from that time. A stall t
 that was due during it, which avoids the coordinated omission of closed loops.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from array import array

@@ -4,8 +4,6 @@ Invariants: etcd syncs before it acknowledges a write, which is its default, and
 go to its leader, so that it need not forward them.
 """
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from pathlib import Path
 

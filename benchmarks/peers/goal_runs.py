@@ -4,8 +4,6 @@ Invariants: two figures that are compared come from alternating runs. At a fixed
 request was due. A failure in one group leaves its goals unmeasured, and does not affect the other groups.
 """
 
-from __future__ import annotations
-
 import os
 import statistics
 from collections.abc import Callable, Iterable, Mapping, Sequence

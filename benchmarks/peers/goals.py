@@ -4,8 +4,6 @@ The figures come from results.py (against etcd) and goal_runs.py. Invariant: onl
 errors can reach a goal. A goal that could not be measured has a reason.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from typing import Any

@@ -5,8 +5,6 @@ installation starts a service, and later runs reuse it. A failed installation ra
 the other peers.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import re

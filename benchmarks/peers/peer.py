@@ -4,8 +4,6 @@ Invariants: a peer that loses an acknowledged write causes an error, and gets no
 processes, and the kernel does so if this process is killed.
 """
 
-from __future__ import annotations
-
 import base64
 import http.client
 import json

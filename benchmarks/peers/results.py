@@ -4,8 +4,6 @@ Invariants: throughput counts only 2xx responses. A ratio is between two medians
 either has an error rate above ERRORS_MAX.
 """
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict, dataclass

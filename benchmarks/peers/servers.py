@@ -3,8 +3,6 @@
 Invariant: each runs unmodified, with its data on disk if it supports that.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from pathlib import Path

@@ -3,8 +3,6 @@
 Only the clients' thread writes to it. While the load runs, the progress display reads it concurrently.
 """
 
-from __future__ import annotations
-
 import enum
 from collections import Counter
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ A table that was created encrypted has a secret hash. The lookup tries the key a
 one segment per partition. Only the segment that contains the key accepts it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from chaos.targets.base import TargetError

@@ -4,8 +4,6 @@ A request is sent at most once. As with a load balancer, the next router is trie
 the only module that decides what a response means.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

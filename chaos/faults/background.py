@@ -1,7 +1,5 @@
 """Faults that affect background jobs: killed workers and an unavailable archive. Neither deletes archived objects."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import ClassVar
 

@@ -4,8 +4,6 @@ chaos.executor calls faults on the main thread. `heal` may be called repeatedly 
 started, even if `inject` failed partway. A fault acts only through its arena.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Annotated, Any, ClassVar
 

@@ -4,8 +4,6 @@ Healing reconnects a container even if other faults have affected it in the mean
 cut by the nodes' fault injection service instead (chaos.faults.network).
 """
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from chaos.faults.base import Arena, ChaosFault, FaultState, Victim, on_each

@@ -5,8 +5,6 @@ automatically. If it finds it later, it exits with status 1. It must never serve
 state. Scenarios must damage only one node at a time, because three replicas cannot tolerate two. This is not enforced.
 """
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 from typing import ClassVar, Literal

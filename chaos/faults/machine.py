@@ -3,8 +3,6 @@
 A node whose disk fails must exit with status 1. The disk faults wait for that exit and mark it as expected.
 """
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 from typing import ClassVar

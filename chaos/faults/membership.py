@@ -4,8 +4,6 @@ Unlike other faults, these steps are never undone. A step ends when the cluster 
 if the moves time out. The steps read the roster's layout, which the run's monitor keeps up to date.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import ClassVar, Literal
 

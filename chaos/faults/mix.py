@@ -1,7 +1,5 @@
 """A fault that injects one of several other faults. The seed determines the choice for each injection."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any, ClassVar
 

@@ -1,7 +1,5 @@
 """Faults that cut, slow or reset the links between processes, through the nodes' fault injection service."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any, ClassVar, Literal
 

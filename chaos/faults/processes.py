@@ -1,7 +1,5 @@
 """Faults that kill, pause, stop or restart processes. For an AZ failure, use `kill` with the AZ as victim."""
 
-from __future__ import annotations
-
 from typing import ClassVar, Literal
 
 from chaos.faults.base import Arena, ChaosFault, FaultState, Steps, Victim, on_each, running_only

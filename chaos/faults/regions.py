@@ -1,7 +1,5 @@
 """The outage of a whole region. Its disks survive, so it returns with every write that it had acknowledged."""
 
-from __future__ import annotations
-
 from chaos.faults.base import Arena, ChaosFault, FaultState
 from chaos.targets.regions import regions_of
 

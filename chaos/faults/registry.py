@@ -1,7 +1,5 @@
 """All fault types, by the name that scenario files use."""
 
-from __future__ import annotations
-
 from chaos.faults import background, containers, damage, machine, membership, mix, network, processes, regions, splits
 from chaos.faults.base import ChaosFault
 from chaos.faults.requests import RequestFault

@@ -1,7 +1,5 @@
 """Faults for single requests, which the routers inject (docs/testing/request_faults.md)."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from typing import ClassVar, Self
 

@@ -1,7 +1,5 @@
 """Derives the scenario's form of a fault from the table that all interfaces share (topology.base.faults)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 from typing import Annotated, Any, ClassVar, Self

@@ -3,8 +3,6 @@
 The step is never undone. It ends when the new partition appears in the catalog, and fails on timeout.
 """
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from pydantic import Field

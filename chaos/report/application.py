@@ -1,7 +1,5 @@
 """The application's part of a report, in the words that the terminal and the HTML page share. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ Time series share one time axis, with the faults shaded in every row. Colours su
 and dark backgrounds. Names are escaped, because Plotly interprets HTML tags.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from html import escape

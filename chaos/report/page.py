@@ -3,8 +3,6 @@
 Text from the result is always escaped. Everything that a chart shows also appears in text or in a table.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

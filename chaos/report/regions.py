@@ -3,8 +3,6 @@
 Lag that was extrapolated because a region did not respond is drawn as a dotted line.
 """
 
-from __future__ import annotations
-
 from html import escape
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The credentials and certificates for reaching a secure cluster. On an open cluster, every field is None."""
 
-from __future__ import annotations
-
 import ssl
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ Methods are called from the main thread, except that background threads also que
 documented otherwise, an action is complete when its method returns.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path

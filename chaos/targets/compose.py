@@ -4,8 +4,6 @@ The container engine itself pauses, kills and disconnects the processes. Exits a
 `close` removes every container, network and volume of the run.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence

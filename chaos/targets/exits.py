@@ -4,8 +4,6 @@ Each exit either matches an `expecting` block or is returned once by `take_unexp
 delay, so an `expecting` block waits for the exits that it expects. Otherwise they would be reported as unexpected.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import threading

@@ -4,8 +4,6 @@ The processes exit with their parent (testbed.harness.cluster), so a killed runn
 the target did not cause is reported.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 

@@ -4,8 +4,6 @@ Faults and workloads that are not region-aware use the first region. The other r
 along with it.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack

@@ -4,8 +4,6 @@ Only the main thread changes the nodes, but any thread may read them. A node tha
 its AZ and address are kept for logs and reports.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

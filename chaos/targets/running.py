@@ -4,8 +4,6 @@ Invariants: only tables that the run has claimed are deleted. However the run en
 paused: if the runner is killed, a janitor process restores the cluster.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

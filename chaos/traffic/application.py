@@ -3,8 +3,6 @@
 Invariant: no process of the command outlives the run, even if the runner is killed (local.temporary.janitor).
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 An attempt is one HTTP request. A call is an attempt and its retries.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections import defaultdict

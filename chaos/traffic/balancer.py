@@ -5,8 +5,6 @@ Invariant: a connection is closed on the application only while a recorded reque
 Closing an idle one could fail a request that never arrived here, so its next request goes to another router instead.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import deque

@@ -1,7 +1,5 @@
 """Runs the user's traffic on an event loop in its own thread, concurrently with the scenario's workloads."""
 
-from __future__ import annotations
-
 import asyncio
 from abc import ABC, abstractmethod
 from concurrent.futures import Future, ThreadPoolExecutor

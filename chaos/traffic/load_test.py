@@ -1,7 +1,5 @@
 """Runs a workload of `trizone load` for the duration of a scenario, and saves its usual report."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import replace

@@ -3,8 +3,6 @@
 Only the request is examined, so a condition counts as protection only if the write itself makes it false.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ It runs when no fault is active and the scenario's clients have stopped. The nod
 does not depend on where the routers are. If any replica could not be compared, the check is undecided.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

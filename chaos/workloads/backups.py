@@ -4,8 +4,6 @@ Every backup must become AVAILABLE, and every restored table ACTIVE. Each restor
 must contain every transfer that was acknowledged before the restore point, and none that was sent after it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import time

@@ -4,8 +4,6 @@ An eventually consistent read may be stale, but must never show half a transfer.
 reads.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Mapping
 from typing import Any

@@ -4,8 +4,6 @@ Workloads derive their randomness from the seed. A client never checks what anot
 computed from the whole history.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from abc import ABC, abstractmethod

@@ -4,8 +4,6 @@ Each key's history is checked for linearizability (no sum may be returned twice)
 (testbed.histories.totals).
 """
 
-from __future__ import annotations
-
 import random
 
 from chaos.clients.log import CallOutcome

@@ -4,8 +4,6 @@ Invariant: every change that was begun finishes, and in the end every node uses 
 other workloads check that no data is lost on the way.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections import Counter

@@ -4,8 +4,6 @@ Each reader reads the registers through its own AZ's router, one request at a ti
 where testbed.histories.sessions checks them.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 

@@ -4,8 +4,6 @@ The workloads `regions`, `transfers` and `backups` run concurrently, and add rep
 same table. This workload's requests do not appear in the charts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

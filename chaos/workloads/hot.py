@@ -3,8 +3,6 @@
 Invariant: the rate does not depend on the responses, so throttling ends only if the capacity grows.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Coroutine
 from typing import Any

@@ -4,8 +4,6 @@ They avoid coordinated omission: a hanging request delays no later one, and a re
 when it was due.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Callable, Coroutine, Iterator

@@ -1,7 +1,5 @@
 """The function of the workload `everything`. It is copied into the cluster's folder, and a worker runs it there."""
 
-from __future__ import annotations
-
 import json
 import random
 from pathlib import Path

@@ -4,8 +4,6 @@ testbed.histories.regions and chaos.region_lag check the results. Each item is w
 region brings back a stale value after an outage, no later write therefore overwrites the evidence.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random

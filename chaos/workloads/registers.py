@@ -3,8 +3,6 @@
 chaos.verdicts checks each key's history for linearizability (testbed.histories.linearizability).
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Mapping
 from typing import Any

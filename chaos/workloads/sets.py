@@ -3,8 +3,6 @@
 This detects any lost write, even if no read observed it. testbed.histories.sets checks the history.
 """
 
-from __future__ import annotations
-
 import random
 
 from chaos.clients.log import CallOutcome

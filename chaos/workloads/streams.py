@@ -5,8 +5,6 @@ are also compared with its clients' responses and with the table (testbed.histor
 in the charts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random

@@ -4,8 +4,6 @@ These steps need the nodes' background work, which plain reads and writes do not
 fault lasts. The requests do not appear in the charts.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial

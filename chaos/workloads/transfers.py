@@ -5,8 +5,6 @@ outcome is retried on the next router with the same token. Each account counts i
 were lost or applied twice.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import Counter

@@ -3,8 +3,6 @@
 Invariant: every failure is a CommandError with a hint for the next step.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 

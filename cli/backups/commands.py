@@ -3,8 +3,6 @@
 Invariant: with --json, standard output is one JSON object.
 """
 
-from __future__ import annotations
-
 import json
 from enum import StrEnum
 from typing import Annotated

@@ -3,8 +3,6 @@
 Invariants: names and messages are never interpreted as markup. Every time that is shown as restorable can be restored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from rich.filesize import decimal

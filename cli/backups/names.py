@@ -1,7 +1,5 @@
 """Validates the table and backup names that users pass to `trizone backup`, `import` and `export`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Final

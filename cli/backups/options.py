@@ -1,7 +1,5 @@
 """The options and the result output that the `trizone backup` commands share."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Annotated

@@ -3,8 +3,6 @@
 Invariants: the source archive is never written to. An unreadable manifest does not hide other backups.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path

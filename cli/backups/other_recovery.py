@@ -3,8 +3,6 @@
 Invariant: the backup gets its manifest only after every object that it depends on has been read and verified.
 """
 
-from __future__ import annotations
-
 import asyncio
 from base64 import b64decode
 from collections.abc import Callable

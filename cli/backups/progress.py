@@ -3,8 +3,6 @@
 Invariant: the cluster does the work and the command only polls, so a job survives both Ctrl-C and a router's exit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from threading import Event

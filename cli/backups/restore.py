@@ -3,8 +3,6 @@
 Invariant: unless `--no-wait` is given, the command succeeds only once the table is complete.
 """
 
-from __future__ import annotations
-
 import shlex
 from typing import Annotated, NamedTuple
 

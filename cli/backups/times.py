@@ -3,8 +3,6 @@
 Invariant: an ambiguous time is rejected.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import datetime, time, timedelta
 

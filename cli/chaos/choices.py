@@ -1,7 +1,5 @@
 """The cluster and the traffic that `trizone chaos run` was asked for. Invalid choices are refused before the run."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

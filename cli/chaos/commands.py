@@ -3,8 +3,6 @@
 The exit code is 0 if all checks passed, 1 if any did not or the result could not be saved, and 2 for invalid usage.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import shlex

@@ -3,8 +3,6 @@
 Invariant: a failure to print never fails a run.
 """
 
-from __future__ import annotations
-
 from rich.console import Console, Group, RenderableType
 from rich.live import Live as LiveDisplay
 from rich.markup import escape

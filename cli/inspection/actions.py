@@ -1,7 +1,5 @@
 """Describes the individual operations in a log entry, as text and as JSON. Pure."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any

@@ -4,8 +4,6 @@ Invariant: two replicas at the same applied index must have the same values unde
 behind, the comparison excludes the rows that its unapplied entries write.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 

@@ -4,8 +4,6 @@ Invariants: no stopped node's data is changed, and only `raft` and `compare` acc
 reported where it occurs. The exit code is 1 if anything is unreadable or if replicas differ.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack

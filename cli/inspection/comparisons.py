@@ -3,8 +3,6 @@
 Invariant: each difference names the row and what each replica stores for it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -4,8 +4,6 @@ Invariants: the checks change no data, and never open the store of a running nod
 others from running.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path

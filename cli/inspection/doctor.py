@@ -3,8 +3,6 @@
 Every check is reported separately. The exit code is 1 if there is a problem, and 0 if there are at most warnings.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import asdict

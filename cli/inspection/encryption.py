@@ -3,8 +3,6 @@
 Invariants: the checks only read, and report nothing for a cluster that encrypts nothing.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ Invariants: every operation in an entry is listed. An entry that cannot be decod
 stop the listing.
 """
 
-from __future__ import annotations
-
 from binascii import a2b_base64
 from collections.abc import Iterator
 from typing import Any

@@ -3,8 +3,6 @@
 Invariant: every warning and problem has advice that the user can follow.
 """
 
-from __future__ import annotations
-
 import enum
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ Invariant: the first word is treated as a directory only if it is not a command,
 Anything else is a usage error, as in other commands.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Sequence
 from pathlib import Path
 from typing import Any

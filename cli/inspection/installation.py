@@ -3,8 +3,6 @@
 Invariant: they inspect the running interpreter and the installed files, not what should have been installed.
 """
 
-from __future__ import annotations
-
 import importlib.metadata
 import sys
 import sysconfig

@@ -3,8 +3,6 @@
 Invariant: both forms show the same data, except that a table drops the columns that do not fit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any

@@ -3,8 +3,6 @@
 Invariants: measurements such as the sync latency are taken where the cluster would run, and leave no files behind.
 """
 
-from __future__ import annotations
-
 import resource
 import shutil
 import statistics

@@ -3,8 +3,6 @@
 Invariant: nothing is guessed. The id of a deleted table is shown as a number, and an undecodable key as bytes.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from dynamo.indexes import IndexDefinition

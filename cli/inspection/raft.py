@@ -1,7 +1,5 @@
 """Collects a partition's Raft state for `trizone inspect raft`: from running nodes, and from the stores of the rest."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -3,8 +3,6 @@
 Invariant: unreadable data is never skipped silently. It is reported as a Gap at the position where it occurs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ Invariant: this module decodes the same records as a node does (replication.log.
 reports damage and continues where a node would stop.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterator
 from contextlib import suppress

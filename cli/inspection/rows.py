@@ -3,8 +3,6 @@
 Invariants: items are shown as stored, in canonical DynamoDB JSON. An unreadable row is reported at its position.
 """
 
-from __future__ import annotations
-
 import struct
 from array import array
 from collections.abc import Iterator

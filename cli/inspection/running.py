@@ -1,7 +1,5 @@
 """Finds and compares the partitions of a running cluster, for `trizone inspect compare`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 Invariants: the checks change nothing. They report nothing for a cluster without an access file and certificates.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import stat

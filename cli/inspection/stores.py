@@ -4,8 +4,6 @@ Invariants: a running node is rejected, because its files would change while the
 directory is changed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path

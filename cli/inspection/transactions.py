@@ -3,8 +3,6 @@
 Invariant: an unreadable row is reported at its position.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

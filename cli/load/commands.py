@@ -3,8 +3,6 @@
 The exit code is 0 if the load ran to its end and verification found nothing wrong, 1 if not, and 2 for invalid usage.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -3,8 +3,6 @@
 Invariant: every error that was counted is either listed or included in the number of omitted error types.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from cli.console import out, say, show

@@ -1,7 +1,5 @@
 """The options and arguments of the `trizone load` commands."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

@@ -3,8 +3,6 @@
 Invariant: printing never slows down the load, because the workers run in separate processes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 

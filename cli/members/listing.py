@@ -1,7 +1,5 @@
 """Builds the output of `trizone node list`. Pure."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from rich.markup import escape

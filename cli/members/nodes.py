@@ -3,8 +3,6 @@
 Invariant: the cluster does the work, so a change continues after its command exits.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from dataclasses import asdict

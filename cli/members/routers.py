@@ -3,8 +3,6 @@
 Routers hold no data, so a change is complete when its command returns.
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -3,8 +3,6 @@
 If no replica can move, the wait fails with the reason. Neither a failed wait nor Ctrl-C cancels the change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """The `trizone policy` command group."""
 
-from __future__ import annotations
-
 import typer
 
 from cli.policy.record import record

@@ -1,7 +1,5 @@
 """Parses the policy files and condition keys that both policy commands accept."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path

@@ -3,8 +3,6 @@
 Invariant: an incomplete recording never yields a policy or a passed check.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

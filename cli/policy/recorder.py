@@ -1,7 +1,5 @@
 """Runs a program with dedicated credentials, and collects from every router the permissions that it needed."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import signal

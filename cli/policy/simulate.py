@@ -1,7 +1,5 @@
 """`trizone policy test`: decide one permission with the routers' evaluator, without sending a request."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Mapping

@@ -3,8 +3,6 @@
 Invariant: a change that reached only one end of a link is never reported as a success.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from contextlib import suppress

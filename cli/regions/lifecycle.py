@@ -3,8 +3,6 @@
 Each region is a cluster in a subdirectory.
 """
 
-from __future__ import annotations
-
 import signal
 
 from cli.console import say

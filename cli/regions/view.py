@@ -3,8 +3,6 @@
 Invariant: an unknown lag is shown as unknown, never as zero.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from rich.markup import escape

@@ -3,8 +3,6 @@
 Invariant: only `tail` imports the SDK, which it uses to follow shards. The other commands work without it.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict
 from typing import Annotated

@@ -3,8 +3,6 @@
 Invariant: control characters in user data are escaped, so they cannot affect the terminal.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The DynamoDB requests of `trizone import` and `trizone export`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cache
 

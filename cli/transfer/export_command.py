@@ -3,8 +3,6 @@
 Invariant: the file is written completely or not at all, even if the command fails or is interrupted.
 """
 
-from __future__ import annotations
-
 import codecs
 import gzip
 import os

@@ -4,8 +4,6 @@ Invariants: all files are validated completely before the first item is written,
 partial import. If several records have the same key, the last one wins.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing

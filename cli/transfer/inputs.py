@@ -1,7 +1,5 @@
 """Finds and reads the input files of `trizone import`, using the same code as ImportTable. Calls block."""
 
-from __future__ import annotations
-
 import io
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The options that `trizone import` and `trizone export` share, and the parsing of their values. Pure."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from pathlib import Path
 from typing import Annotated, Final

@@ -3,8 +3,6 @@
 Invariant: unless the user passes --raw, `trizone import` restores every item exactly, and no string becomes a formula.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final

@@ -3,8 +3,6 @@
 Invariant: a function's output is escaped before it is printed.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from contextlib import suppress

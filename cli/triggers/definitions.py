@@ -3,8 +3,6 @@
 Invariant: every failure is a CommandError that names the invalid argument.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Reads what a function printed, and its failures, from the logs of the routers. Used by `trizone trigger logs`."""
 
-from __future__ import annotations
-
 import heapq
 from collections import deque
 from collections.abc import Sequence

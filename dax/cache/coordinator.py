@@ -4,8 +4,6 @@ Invariants: a write begins only after every replica has dropped its keys. The le
 write ends, so that a failed write changes nothing. No replica caches a key that is being written or is in doubt.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 

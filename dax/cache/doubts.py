@@ -1,7 +1,5 @@
 """The keys that must not be cached, because a write with an unknown outcome may still reach the table. Pure."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Iterable
 from typing import Final

@@ -5,8 +5,6 @@ avoids needless leader changes.
 Invariant: a new leader serves nothing until its predecessor's lease has ended.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import Final

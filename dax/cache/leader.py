@@ -8,8 +8,6 @@ Invariant: the leader's lease ends at most LEASE_S after another node has writte
 replica's lease outlasts the leader's.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The network interface between cache nodes, and the timing of their leases."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, Protocol
 

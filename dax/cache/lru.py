@@ -3,8 +3,6 @@
 Invariant: a cache counts the memory of its entries, not just their content, and never holds more than its limit.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from struct import Struct
 from typing import Final

@@ -4,8 +4,6 @@ Invariant: a write waits for every member. An unresponsive member is dropped onl
 leadership record no longer lists it.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ afterwards. Invariant: once a `writing` block has ended without an error, no nod
 keys.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress

@@ -1,7 +1,5 @@
 """Links between cache nodes as gRPC streams. The messages of one turn of the event loop share a frame."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

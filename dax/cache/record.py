@@ -4,8 +4,6 @@ Invariant: every member in the record has acknowledged the invalidation of every
 that member joined. Its cache therefore stays valid under the next leader.
 """
 
-from __future__ import annotations
-
 from dataclasses import asdict, dataclass
 from typing import Protocol
 

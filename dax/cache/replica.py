@@ -3,8 +3,6 @@
 Invariant: messages are applied in the leader's order, so a lease is granted only after all earlier invalidations.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine, Iterable
 from typing import Any, Final

@@ -5,8 +5,6 @@ only closes it. Invariant: a relay keeps the order of messages and ends both hal
 ordinary Link to both ends.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine, Sequence
 from contextlib import closing

@@ -1,7 +1,5 @@
 """A node's requests to the current leader, which may be the node itself."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

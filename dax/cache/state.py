@@ -1,7 +1,5 @@
 """The state that a cache node keeps across changes between leading and following."""
 
-from __future__ import annotations
-
 import asyncio
 
 from dax.cache.doubts import Doubts

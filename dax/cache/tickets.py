@@ -4,8 +4,6 @@ Invariant: a ticket is clean for a key only if no other write of that key, and n
 still has the value that the ticket's holder read or wrote, unless a write bypassed the cache.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable
 from dataclasses import dataclass
 from typing import Final

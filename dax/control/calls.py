@@ -1,7 +1,5 @@
 """The context, errors and pagination that the operations of the management API share."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """The operations that describe and update the cache cluster. Its nodes are those of cluster.yaml."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Parses, authorizes and dispatches the requests of the management API."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final

@@ -1,7 +1,5 @@
 """Registers the management API of DAX."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from dax.control.endpoint import dax_service

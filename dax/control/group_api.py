@@ -3,8 +3,6 @@
 Invariant: when a change to the group in use is acknowledged, every cache node that responds has applied it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Calls to all cache nodes of a cluster, for routers and commands. They block, each for a bounded time."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from contextlib import closing
 from typing import Final

@@ -5,8 +5,6 @@ that was read, so the group in use always exists. Reading creates nothing. Every
 cluster does not respond.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import asdict, dataclass, field, replace
 from typing import Final

@@ -1,7 +1,5 @@
 """The operations that cannot take effect, because cluster.yaml defines the cache nodes and there is no VPC."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The state and the counters of the cache nodes, as `trizone dax` and the console show them. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

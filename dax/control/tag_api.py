@@ -1,7 +1,5 @@
 """The operations on the tags of the cache cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final

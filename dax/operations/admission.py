@@ -5,8 +5,6 @@ buffers does not cover it. Invariant: a request waits only while it holds no cou
 The last request to be admitted may exceed the limit.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager

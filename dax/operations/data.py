@@ -1,7 +1,5 @@
 """The eight operations on items, with requests and responses in the shape of DynamoDB's JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
 

@@ -5,8 +5,6 @@ such item. Invariant: only strongly consistent reads fill the cache, because an 
 back a value that an acknowledged write has replaced.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ Called by dax.serving, which has authenticated the caller and checked its `dax:`
 begun runs to its end, even if its client disconnects.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Query and Scan through the query cache, which holds whole replies. Writes never change it."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from hashlib import blake2b
 from typing import Final

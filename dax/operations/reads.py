@@ -1,7 +1,5 @@
 """GetItem and BatchGetItem through the item cache. Strongly consistent reads pass through and store nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ Invariants: requests are checked by the router's own operations, so errors and t
 Authorization always sees the client's original request, never a rewritten one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace

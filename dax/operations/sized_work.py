@@ -1,7 +1,5 @@
 """Encoding and decoding that moves to a thread when its input is large enough to hold up the event loop."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The database interface of the data operations, and the cache keys of items."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Invariants: a request is validated and authorized before it invalidates anything
 error must have status 500 if the table may have changed. Any other error means that it is unchanged.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress

@@ -4,8 +4,6 @@ The result lists the schemas and lists that the caller must look up, and keeps w
 projections.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, Final

@@ -3,8 +3,6 @@
 Invariant: cbor2 decodes only bytes that the scanner has accepted, and its errors are raised as ProtocolError.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

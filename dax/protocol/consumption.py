@@ -3,8 +3,6 @@
 All amounts are 64-bit floats, because the Go client reads nothing else there.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

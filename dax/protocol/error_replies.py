@@ -4,8 +4,6 @@ The first code tells clients whether to retry, and the others select the excepti
 AWS SDK would retry over HTTP, as far as the codes can control that, but is never told to retry an ambiguous write.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -3,8 +3,6 @@
 A request that follows the protocol but is invalid raises DynamoError instead, and its connection stays open.
 """
 
-from __future__ import annotations
-
 
 class ProtocolError(Exception):
     """The client's bytes are malformed or exceed a limit. The server must close the connection."""

@@ -5,8 +5,6 @@ needs them, so it does not depend on how a client groups a chain of AND or OR. E
 misplaced function, are printed for the engine to report. No function recurses on the input.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

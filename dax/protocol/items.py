@@ -4,8 +4,6 @@ Item bytes hold the id of an attribute list, followed by one value for each name
 which the client takes from its request or from the key bytes next to them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 

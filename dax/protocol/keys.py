@@ -4,8 +4,6 @@ Key bytes name neither attributes nor types, so they can be read only with the t
 of a table have the same canonical bytes exactly if they name the same item, which makes these bytes a cache key.
 """
 
-from __future__ import annotations
-
 from binascii import a2b_base64
 from typing import Final
 

@@ -6,8 +6,6 @@ are real rather than padding. A negative number is the bitwise complement of its
 bits that fill the last byte.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from dax.protocol.errors import ProtocolError

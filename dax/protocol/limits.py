@@ -3,8 +3,6 @@
 They are wider than DynamoDB's limits, so that a request that is merely invalid gets DynamoDB's own error.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 # DynamoDB's limit on the body of a request.

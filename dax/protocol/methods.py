@@ -1,7 +1,5 @@
 """The methods that clients call, with their ids and argument counts, and the clients' user agents."""
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import Final
 

@@ -4,8 +4,6 @@ Invariant: all encodings of one valid number give the same canonical text. The c
 strings, so nothing is rounded. A number that DynamoDB refuses becomes text that the engine refuses for the same reason.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import cbor2

@@ -3,8 +3,6 @@
 Clients differ in which defaults they send, so a parameter with its default value is left out of the result.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from dax.protocol.cbor import expect, name_of, optional

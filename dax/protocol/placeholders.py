@@ -4,8 +4,6 @@ Invariant: the result depends only on the names and values, not on how the clien
 as short as possible, because an expression that was within DynamoDB's 4 KB limit must stay within it.
 """
 
-from __future__ import annotations
-
 import re
 import string
 from collections import Counter

@@ -5,8 +5,6 @@ They need not be recovered, because the client also closes the gaps when it rebu
 elements, in order, to any of the requested indexes whose paths fit them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -4,8 +4,6 @@ Called by dax.serving for every connection. Invariants: the frames do not depend
 work is linear in its length. After a ProtocolError the reader must not be used again.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from dax.protocol.errors import ProtocolError, UnknownMethodError

@@ -5,8 +5,6 @@ constructor collects the lists, and `encode` writes the bytes once the caller ha
 a value is omitted, because null makes clients crash or invent an item.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final

@@ -4,8 +4,6 @@ Invariant: equal requests give equal JSON, with its members in the same order, w
 are pure, so a caller can run them in a thread for a payload above `limits.INLINE_BYTES_MAX`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from dax.protocol.calls import Call, Part, decode_call

@@ -4,8 +4,6 @@ The protocol has no frames and cbor2 cannot resume, so the reader needs this to 
 bytes that pass contain only the protocol's tags, and no map keys that can collide. Each byte is visited at most once.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from dax.protocol.errors import ProtocolError

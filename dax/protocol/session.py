@@ -4,8 +4,6 @@ The functions that take a frame raise ProtocolError for arguments of the wrong t
 have no reply: any byte sent for them would shift all later replies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final

@@ -4,8 +4,6 @@ Decoding checks only what the protocol requires. Empty sets, duplicates, numbers
 that the engine refuses them with DynamoDB's messages. Encoding expects canonical values, as the engine returns them.
 """
 
-from __future__ import annotations
-
 from binascii import a2b_base64, b2a_base64
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ Invariant: nothing that a client sends affects another connection, and dax.servi
 A connection ends with FIN, not a reset, because the Python client retries only after a FIN.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial

@@ -4,8 +4,6 @@ Invariant: exactly one entry always has the role of leader, because clients send
 be given that role, because every node accepts writes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Awaitable, Callable

@@ -4,8 +4,6 @@ Invariant: this path returns only replies that the general path would return too
 fail, take the general path.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

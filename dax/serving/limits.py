@@ -1,7 +1,5 @@
 """The limits on a cache node's buffers and timeouts for its clients. The limits of one request are in dax.protocol."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -4,8 +4,6 @@ Invariant: before a node closes this port, the other nodes drop it from their `e
 their connections to it themselves. The JavaScript clients hang on a pooled connection that the server has closed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The `dax:` permissions that each method needs, as on AWS. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -3,8 +3,6 @@
 Invariant: a connection caches credentials, not permissions. A change of the access file applies to its next request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final

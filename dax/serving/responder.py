@@ -3,8 +3,6 @@
 Invariant: every request gets exactly one reply. An unexpected exception is logged and becomes a 500.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, NamedTuple, Protocol
 

@@ -1,7 +1,5 @@
 """The state that the client connections of a cache node share: limits, the responder, and the set of connections."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Literal

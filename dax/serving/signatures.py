@@ -3,8 +3,6 @@
 Invariant: the client's string to sign is never trusted. It must equal the one computed from its time and scope.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from access.signatures import Signature, check_scope, check_time

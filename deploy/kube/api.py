@@ -1,7 +1,5 @@
 """Calls the Kubernetes API from a pod, within the pod's namespace."""
 
-from __future__ import annotations
-
 import json
 import ssl
 from dataclasses import dataclass

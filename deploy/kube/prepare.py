@@ -6,8 +6,6 @@ generate secrets, because tools that render a chart offline would replace the ro
 Invariant: an existing root key, access file or certificate authority is never changed.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

@@ -6,8 +6,6 @@ Invariant: a running pod is evicted, not deleted, so its disruption budget also 
 the drain of a machine. The controller has no state, so it can be restarted at any time, or run twice.
 """
 
-from __future__ import annotations
-
 import argparse
 import signal
 import sys

@@ -4,8 +4,6 @@ Each AZ has its own StatefulSets, and Kubernetes would roll them all at once. In
 while all other pods of its kind, and of the kinds that it depends on, are ready.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """`python -m deploy.single ARGUMENTS`, which the image installs as `java`."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

@@ -3,8 +3,6 @@
 Invariant: every argument takes effect, is reported as having none, or is refused by name.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator, Sequence

@@ -3,8 +3,6 @@
 The image runs this file every few seconds with `python3 -I -S`, so it imports only the standard library.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

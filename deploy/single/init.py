@@ -4,8 +4,6 @@ The supervisor cannot be process 1 itself. Reaping every child would consume the
 which the supervisor needs.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from typing import Final

@@ -4,8 +4,6 @@ Invariant: the routers' public ports are closed until the cluster is ready and i
 scripts only wait for the port or for any response. Until then, the routers listen on other ports.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -1,7 +1,5 @@
 """The settings of the container's cluster, before and after it is opened to clients. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final

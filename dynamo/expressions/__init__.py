@@ -4,8 +4,6 @@ The router parses and validates them, and the leader parses them again and evalu
 pure and do not modify their arguments, and every rejection is a DynamoError with DynamoDB's message.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Hashable, Mapping, Sequence
 from functools import lru_cache
 

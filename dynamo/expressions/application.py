@@ -4,8 +4,6 @@ Invariants: every right-hand side sees the item as it was before the update, and
 failed update changes nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple, Protocol
 

@@ -5,8 +5,6 @@ later only because of its item. Errors are reported in DynamoDB's order: the pla
 of each expression, unused placeholders, and key attributes.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any

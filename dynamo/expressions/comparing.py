@@ -5,8 +5,6 @@ proportional to a value's size (element sets, decoded base64, normal forms) is c
 evaluation, and stored in a Memo. Equality agrees with dynamo.values.equal_values.
 """
 
-from __future__ import annotations
-
 from binascii import a2b_base64
 from collections.abc import Hashable, Iterator
 from typing import Final

@@ -4,8 +4,6 @@ Invariant: compiled expressions are immutable, cached and shared by concurrent r
 a request is passed in Bindings.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ Precedence, highest first: comparisons, BETWEEN, IN and functions; NOT; AND; OR.
 rather than by recursion, because a 4 KB expression can open 4,000 of them.
 """
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from dynamo.expressions.error_texts import function_misused

@@ -3,8 +3,6 @@
 Invariant: they match DynamoDB's recorded responses exactly, including the semicolon that some end with.
 """
 
-from __future__ import annotations
-
 from dynamo.errors import DynamoError, validation
 
 ATTRIBUTE_MISSING = "The provided expression refers to an attribute that does not exist in the item"

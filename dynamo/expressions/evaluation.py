@@ -5,8 +5,6 @@ Only the request itself can be invalid, which dynamo.expressions.check detects. 
 in the Bindings (see dynamo.expressions.comparing).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Mapping
 
 from dynamo.expressions.comparing import (

@@ -4,8 +4,6 @@ Invariant: every character is either white space or part of exactly one token, s
 neighbours as DynamoDB does. An invalid character becomes a token that no grammar rule accepts.
 """
 
-from __future__ import annotations
-
 import enum
 import re
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Invariant: nodes are immutable and placeholders stay unresolved, because one tre
 ExpressionAttributeNames and ExpressionAttributeValues.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 # A name, a #placeholder of a name (a bare name cannot begin with #), or a list index.

@@ -5,8 +5,6 @@ error is raised immediately. Most other errors are deferred until the whole text
 DynamoDB's order.
 """
 
-from __future__ import annotations
-
 from typing import ClassVar, NoReturn
 
 from dynamo.expressions.error_texts import function_misused, invalid_expression

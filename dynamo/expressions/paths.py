@@ -4,8 +4,6 @@ Invariant: an item is never modified in place. Only the containers along the cha
 new item share everything else.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any
 

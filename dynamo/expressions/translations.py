@@ -9,8 +9,6 @@ Invariant: every line decodes to an ordinary expression node. A translation star
 so a client that sends one gets a normal syntax error.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 

@@ -3,8 +3,6 @@
 The costs were measured by AWS's published checks. Subtraction and list_append were not, and are counted like addition.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -3,8 +3,6 @@
 An update has SET, REMOVE, ADD and DELETE sections, each at most once and in any order. A projection is a list of paths.
 """
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from dynamo.expressions.error_texts import function_misused

@@ -4,8 +4,6 @@ Invariant: the functions are pure, and every rejection is a DynamoError with Dyn
 DynamoDB's order: the statement text, then its parameters, then its table.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Any
 

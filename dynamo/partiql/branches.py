@@ -4,8 +4,6 @@ Invariant: together, the branches select exactly what the clause selects. If a b
 conditions, the branch keeps them as filters. If any alternative lacks a partition key value, the statement is a scan.
 """
 
-from __future__ import annotations
-
 from binascii import a2b_base64
 from collections.abc import Iterable
 from dataclasses import dataclass

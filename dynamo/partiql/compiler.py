@@ -3,8 +3,6 @@
 Invariant: everything that does not depend on the parameters or the table is checked here, once per statement text.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dynamo.errors import DynamoError, validation

@@ -4,8 +4,6 @@ Invariant: the result is equivalent to the clause, and uses attribute names rath
 checked later, by dynamo.expressions.
 """
 
-from __future__ import annotations
-
 from dynamo.errors import validation
 from dynamo.expressions.conditions import negation
 from dynamo.expressions.error_texts import operand_count

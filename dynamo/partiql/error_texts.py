@@ -4,8 +4,6 @@ Invariant: they match DynamoDB's exactly. They come from responses recorded by p
 (paritysuite/dynamodb-conformance, floci) or, where those have none, from DynamoDB Local.
 """
 
-from __future__ import annotations
-
 from dynamo.errors import DynamoError, validation
 
 INCOMPLETE_KEY = "Where clause does not contain a mandatory equality on all key attributes"

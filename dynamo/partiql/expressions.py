@@ -4,8 +4,6 @@ Invariant: no input can exhaust the Python stack. Both the parser's recursion an
 limited, because a flat sequence of operators also produces a deep tree.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import NoReturn
 

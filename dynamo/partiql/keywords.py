@@ -4,8 +4,6 @@ Source: the SQL-92 reserved words that PartiQL's reference parser keeps, plus th
 "PartiQL for DynamoDB"). Date parts such as year and month are not reserved.
 """
 
-from __future__ import annotations
-
 _SQL = """
 absolute action add all allocate alter and any are as asc assertion at authorization avg begin between bit bit_length by
 cascade cascaded case cast catalog char character character_length char_length check close coalesce collate collation

@@ -3,8 +3,6 @@
 As in DynamoDB, an invalid character or literal makes the whole statement malformed, and the error gives no details.
 """
 
-from __future__ import annotations
-
 import enum
 import re
 from dataclasses import dataclass

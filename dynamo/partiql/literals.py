@@ -3,8 +3,6 @@
 As in DynamoDB, an error gives the path of the invalid part of a literal, starting from `root`.
 """
 
-from __future__ import annotations
-
 from dynamo.errors import DynamoError, validation
 from dynamo.limits import NESTING_LEVELS_MAX
 from dynamo.numbers import normalize

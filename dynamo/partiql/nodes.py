@@ -1,7 +1,5 @@
 """Syntax tree nodes of PartiQL statements. They are immutable, and can represent forms that DynamoDB rejects."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

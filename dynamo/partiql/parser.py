@@ -3,8 +3,6 @@
 Invariant: a syntax error is raised immediately. Any other error is deferred until the whole text has been parsed.
 """
 
-from __future__ import annotations
-
 from typing import NoReturn
 
 from dynamo.errors import validation

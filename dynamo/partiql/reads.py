@@ -4,8 +4,6 @@ Invariant: each request either selects exactly what the statement does, or comes
 caller must apply to its results.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any

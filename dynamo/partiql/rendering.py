@@ -4,8 +4,6 @@ Invariant: one Renderer serves all expressions of a request, so each name has on
 renders to the same string, so the caches of dynamo.expressions are effective.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

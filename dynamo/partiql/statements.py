@@ -4,8 +4,6 @@ Invariant: statements are immutable and are compared by identity. Literals have 
 parameters have :p0, :p1, ... Conditions and paths use attribute names rather than #placeholders.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from dynamo.expressions import Condition, Update

@@ -4,8 +4,6 @@ Invariant: a token is opaque, versioned, and valid only for the same statement a
 may differ between pages (observed on DynamoDB).
 """
 
-from __future__ import annotations
-
 from base64 import b64decode, b64encode
 from dataclasses import dataclass
 from hashlib import blake2b

@@ -3,8 +3,6 @@
 set_add and set_delete become ADD and DELETE. Operand types are checked later, by dynamo.expressions.
 """
 
-from __future__ import annotations
-
 from dynamo.errors import validation
 from dynamo.expressions.nodes import (
     AddAction,

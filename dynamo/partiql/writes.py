@@ -3,8 +3,6 @@
 Invariant: a statement writes one item, identified by its full key. The rest of the WHERE clause becomes the condition.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final

@@ -4,8 +4,6 @@ Invariant: as in DynamoDB, each expression is validated before the next is parse
 filter, then the projection. Unused placeholders are reported after that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ A Query's filter must not refer to the key attributes being queried, which belon
 descend into a key attribute, because keys are scalars.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from dynamo.errors import DynamoError, invalid_parameter, validation

@@ -5,8 +5,6 @@ then matches to the key schema. The structure of an expression is validated once
 resolve its placeholders.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import lru_cache

@@ -7,8 +7,6 @@ Invariant: within a partition key, entries are ordered by the sort attributes an
     global   hash of the index partition | its attributes, delimited | sort attributes, delimited | table key
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from dynamo.indexes import IndexDefinition, IndexKind

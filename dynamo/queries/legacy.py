@@ -8,8 +8,6 @@ Conditions use the placeholders #c0 and :c0, updates use #u0 and :u0, and projec
 of several translations can be merged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final

@@ -4,8 +4,6 @@ Invariant: a range contains exactly the entries that match the condition, so nod
 not include the table or index id that prefixes stored keys.
 """
 
-from __future__ import annotations
-
 from binascii import a2b_base64
 from typing import Final, NamedTuple
 

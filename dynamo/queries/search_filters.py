@@ -4,8 +4,6 @@ The router validates the condition (dynamo.queries.searches), and nodes evaluate
 numbers are compared as doubles. Invariant: an attribute of an entry is either missing or has the search schema's type.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from operator import eq, ge, gt, le, lt

@@ -4,8 +4,6 @@ Errors in the condition are reported in DynamoDB's order: those of the expressio
 HASH attribute, and then those of each term against the search schema.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A global index can return only the attributes that it projects. A local index ca
 because both are stored in the same partition.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any

@@ -4,8 +4,6 @@ Invariant: errors are reported in the order recorded from DynamoDB (dynalite's t
 checks the conditions and the start key together, one attribute at a time.
 """
 
-from __future__ import annotations
-
 from binascii import a2b_base64
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final

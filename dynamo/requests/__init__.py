@@ -1,7 +1,5 @@
 """Validates requests against AWS's service models and DynamoDB's additional rules. See dynamo/OVERVIEW.md."""
 
-from __future__ import annotations
-
 from dynamo.requests.create_table import CreateTableRequest, parse_create_table
 from dynamo.requests.validator import RequestValidator, operation_names, validator_for
 

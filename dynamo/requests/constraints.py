@@ -4,8 +4,6 @@ It runs on the output of dynamo.requests.reading. Invariant: up to ten violation
 order and wording ("2 validation errors detected: Value ... at ... failed to satisfy constraint: ...").
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

@@ -3,8 +3,6 @@
 Invariant: a request for an unsupported feature is rejected with the feature's name, and never silently ignored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final

@@ -4,8 +4,6 @@ Invariant: the model applies unless a difference was observed in DynamoDB's resp
 dynalite's test suite.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

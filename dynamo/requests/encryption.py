@@ -1,7 +1,5 @@
 """The checks of SSESpecification that need only the request. Most error messages are DynamoDB's."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

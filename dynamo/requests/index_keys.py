@@ -5,8 +5,6 @@ present it must be valid for every index that uses it. As observed on DynamoDB, 
 or oversized value, and ties go to the index whose name sorts first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import Final
 

@@ -4,8 +4,6 @@ Invariant: messages and their order are DynamoDB's, as recorded in the dynalite 
 keys, by public probes of the service.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final

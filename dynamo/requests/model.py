@@ -4,8 +4,6 @@ Invariant: shapes come from our own copy of the models plus dynamo.requests.diff
 on the installed botocore. Request shapes are never written by hand.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from functools import cache

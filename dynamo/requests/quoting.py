@@ -3,8 +3,6 @@
 Invariant: a quoted collection is cut off after a fixed length, because a batch can contain megabytes of items.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 

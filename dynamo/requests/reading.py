@@ -4,8 +4,6 @@ Invariant: the result has no null or unknown members, and its booleans and integ
 values are fully type-checked but not changed. The first wrong type in the body raises SerializationException.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from dynamo import json_types

@@ -3,8 +3,6 @@
 Error messages are DynamoDB's where public probes of the service have recorded them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final

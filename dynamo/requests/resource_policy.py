@@ -4,8 +4,6 @@ access.policy validates the statements if policies are enforced. Error messages 
 from tests that were verified against it.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import orjson

@@ -1,7 +1,5 @@
 """Validates and merges the tags of a table. Error messages come from public probes of DynamoDB."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from typing import Any, Final

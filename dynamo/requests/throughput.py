@@ -4,8 +4,6 @@ The caller decides what changes and when. Error messages come from the dynalite 
 DynamoDB.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -3,8 +3,6 @@
 Invariant: messages and their order are DynamoDB's (from the dynalite test suite and public probes of the service).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 

@@ -5,8 +5,6 @@ dynamo.values.canonical_item validates later. Their JSON types are checked here 
 wrong JSON type anywhere must be reported before any other violation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import cache

@@ -1,7 +1,5 @@
 """Validates the definitions of vector indexes in CreateTable and UpdateTable, and converts them back to JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any

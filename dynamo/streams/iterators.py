@@ -6,8 +6,6 @@ That is wrong once the descendants span several partitions. Such an iterator is 
 older SDKs reject instead of replaying or skipping records.
 """
 
-from __future__ import annotations
-
 import base64
 import struct
 import zlib

@@ -5,8 +5,6 @@ position. Invariant: sequence numbers increase with position and place, and ther
 including across a split.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime
 from typing import Final

@@ -3,8 +3,6 @@
 Invariant: a record is identical whenever it is read, and from whichever replica.
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The drivers that send the load tester's requests to the database. See ../OVERVIEW.md."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from load.drivers.base import OPEN, Access, Driver

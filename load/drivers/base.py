@@ -4,8 +4,6 @@ Invariants: every result other than success raises CallFailed. Its `is_unknown` 
 no effect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass

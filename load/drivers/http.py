@@ -3,8 +3,6 @@
 Invariant: a request fails over to another router only if it was never sent.
 """
 
-from __future__ import annotations
-
 import os
 import ssl
 from collections.abc import Callable, Mapping, Sequence

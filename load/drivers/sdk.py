@@ -4,8 +4,6 @@ The SDK is imported only when this driver is opened, so the load tester works wi
 count as one operation with one latency.
 """
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Mapping, Sequence
 from typing import Any

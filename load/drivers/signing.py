@@ -4,8 +4,6 @@ Used by load.drivers.make_driver. Signing costs more than the rest of a request,
 clusters.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from access.signing import Credentials, sign

@@ -4,8 +4,6 @@ Invariants: the colors are distinguishable with color blindness and on light and
 operation has the same color in every chart and every run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 from load.histogram import Latencies

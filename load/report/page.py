@@ -3,8 +3,6 @@
 Invariant: whatever a chart shows also appears in a table.
 """
 
-from __future__ import annotations
-
 from load.compare import Comparison
 from load.report import figures
 from load.result import ALL, NOT_SENT, LoadResult, error_rows, latency_text

@@ -3,8 +3,6 @@
 Invariant: the message says what is wrong, and `hint` says what to do next.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Collection, Sequence

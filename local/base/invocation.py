@@ -3,8 +3,6 @@
 Invariant: a suggested command can be pasted into a shell in the user's current directory.
 """
 
-from __future__ import annotations
-
 import shlex
 import shutil
 import sys

@@ -4,8 +4,6 @@ Invariant: a process is signaled only if it is the one that was recorded, and fo
 So a recycled pid is never killed, and the pid files in a copy of a directory refer to nothing.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -4,8 +4,6 @@ Invariants: no signal is lost between a check and a wait. SIGINT and SIGHUP stay
 them, as with nohup or a background job.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 Invariant: a cell is never truncated. It is shown in full, on several lines if its column may wrap.
 """
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Sequence
 from itertools import chain

@@ -3,8 +3,6 @@
 Invariant: within the timeout, each node yields a status or the reason why it did not respond.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -3,8 +3,6 @@
 Invariant: the client checks the cluster id first, so it never sends a request to another cluster's router on that port.
 """
 
-from __future__ import annotations
-
 import json
 import ssl
 from urllib.parse import quote

@@ -4,8 +4,6 @@ Items stay in DynamoDB JSON, which an SDK would convert twice. Any failure is re
 must send only idempotent requests.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from threading import Event

@@ -3,8 +3,6 @@
 Invariant: every rule expires (`for_s`), so a fault ends even if the process that injected it dies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

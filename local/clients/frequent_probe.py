@@ -1,7 +1,5 @@
 """Polls the nodes' status over long-lived streams, which is much cheaper than local.clients.status_probe."""
 
-from __future__ import annotations
-
 import asyncio
 
 import grpc.aio

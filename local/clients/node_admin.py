@@ -3,8 +3,6 @@
 Invariant: all requests are idempotent, so failed calls are simply retried. Errors name the nodes that did not respond.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

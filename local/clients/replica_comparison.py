@@ -4,8 +4,6 @@ Invariants: all replicas are compared at one log index, and only one page of eac
 all of its rows were compared with those of another replica.
 """
 
-from __future__ import annotations
-
 import heapq
 import secrets
 from collections import Counter

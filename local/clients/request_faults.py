@@ -3,8 +3,6 @@
 Rules are kept only in a router's memory, so a router that is down has none and is skipped.
 """
 
-from __future__ import annotations
-
 import secrets
 from contextlib import suppress
 from pathlib import Path

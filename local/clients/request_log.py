@@ -3,8 +3,6 @@
 Invariant: a router that is down is skipped, and one that has restarted is read from its first request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

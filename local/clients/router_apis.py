@@ -1,7 +1,5 @@
 """Open connections to the admin ports of a cluster's routers, which survive restarts and changes of the members."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

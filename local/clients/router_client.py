@@ -3,8 +3,6 @@
 It sends each request once. Only the caller knows whether a request is idempotent, so retries are left to it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

@@ -4,8 +4,6 @@ Invariant: within the timeout, each process yields a response or the reason why 
 delays the results of the others.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A client for ListStreams and DescribeStream, so that commands that only inspect streams need no SDK."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Shows and sets the throttling switches of a running cluster, through the admin port of one of its routers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, Literal
 

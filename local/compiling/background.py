@@ -3,8 +3,6 @@
 Invariants: nothing here can fail or delay the cluster. The compiler stops when the cluster does.
 """
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import threading

@@ -4,8 +4,6 @@ Invariants: the build reads a copy of the sources, so editing them meanwhile can
 extensions appears complete or not at all, and only after a new process has imported every extension.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

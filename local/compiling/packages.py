@@ -1,7 +1,5 @@
 """Finds the missing Python packages of the `build` extra, which compiling needs."""
 
-from __future__ import annotations
-
 from importlib import metadata
 
 from packaging.requirements import Requirement

@@ -1,7 +1,5 @@
 """Checks for the system tools that compiling needs: a C compiler and Python's header files."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

@@ -3,8 +3,6 @@
 Run by local.compiling.build in a copy of the sources, with the output directory as its argument.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import sysconfig

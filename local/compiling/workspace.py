@@ -1,7 +1,5 @@
 """The directory in which a build works. Invariant: only one build of an installation runs at a time."""
 
-from __future__ import annotations
-
 import fcntl
 import shutil
 import tempfile

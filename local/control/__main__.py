@@ -3,8 +3,6 @@
 SOCKET is the file descriptor of the listening socket. Until a client connects, the process imports almost nothing.
 """
 
-from __future__ import annotations
-
 import selectors
 import socket
 import sys

@@ -1,7 +1,5 @@
 """The URL and the authentication of a temporary cluster's control API."""
 
-from __future__ import annotations
-
 import hmac
 from pathlib import Path
 from typing import Final

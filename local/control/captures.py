@@ -1,7 +1,5 @@
 """Captures a test fixture's changes to the clusters as layers (local.reset.layers), and turns layers into seeds."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ Invariant: changing a delay or a throttle needs a majority of nodes. Without one
 majority is back.
 """
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Mapping
 from contextlib import closing, nullcontext, suppress

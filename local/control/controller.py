@@ -4,8 +4,6 @@ Invariant: when a method returns, its fault has taken effect, or has ended, on e
 until a reset has ended.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace

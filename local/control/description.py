@@ -1,7 +1,5 @@
 """The response to `describe`: how a client reaches the clusters of a data directory."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from local.base.errors import EXIT_USAGE, CommandError

@@ -5,8 +5,6 @@ dropped, so it is applied but the router times out with InternalServerError. The
 leader has been killed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 

@@ -3,8 +3,6 @@
 Invariant: the effect depends only on which faults are active, so faults can overlap and end in any order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final, Literal

@@ -3,8 +3,6 @@
 Invariant: a request from a web page, or without the required credentials, has no effect.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 import threading

@@ -3,8 +3,6 @@
 Invariant: the port accepts connections as soon as its address is known. The first request waits for the process.
 """
 
-from __future__ import annotations
-
 import errno
 import signal
 import socket

@@ -3,8 +3,6 @@
 Invariant: a link is paused or resumed only while both of its regions are serving, so both agree on the link's state.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from functools import partial

@@ -3,8 +3,6 @@
 Invariant: no router is contacted until a rule is set.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from local.base.errors import EXIT_USAGE, CommandError

@@ -1,7 +1,5 @@
 """Stores the seed files that clients upload, and caches the parsed seeds."""
 
-from __future__ import annotations
-
 import errno
 import json
 import re

@@ -1,7 +1,5 @@
 """Executes the requests of the control API one at a time, on the main thread, until a stop signal."""
 
-from __future__ import annotations
-
 import selectors
 import socket
 import sys

@@ -3,8 +3,6 @@
 Invariant: only the switches whose fault has changed are touched, so no other table gets its units refilled.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Polls until a condition holds. Every wait has a timeout, and ends immediately on a stop signal."""
 
-from __future__ import annotations
-
 import select
 from collections.abc import Callable
 from typing import Final

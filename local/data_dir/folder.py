@@ -21,8 +21,6 @@ With `up --regions`, the top directory has `trizone-regions.json`, `lock`, `secu
 region. Invariant: files are replaced atomically (written to a temporary file, synced and renamed).
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

@@ -4,8 +4,6 @@ local.data_dir.folder stores this record as members.json. Invariants: a process 
 first time, and an older layout never replaces a newer one.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Writes the resolved settings to a data directory, and joins them with that directory's own secrets."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 from pathlib import Path

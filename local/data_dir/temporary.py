@@ -10,8 +10,6 @@
 Invariant: only a directory whose marker names it is ever removed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

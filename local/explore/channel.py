@@ -3,8 +3,6 @@
 A connection begins with a line that holds the listener's secret, because other users can reach a loopback port too.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import secrets

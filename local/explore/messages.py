@@ -1,7 +1,5 @@
 """Turns what node/explorer.js reports about requests and errors into the terms of exploration."""
 
-from __future__ import annotations
-
 import linecache
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Runs a command with the fault of one finding (`trizone run --replay`)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing

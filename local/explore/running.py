@@ -1,7 +1,5 @@
 """Runs a test command against a temporary cluster, with or without a fault, and collects its requests."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -4,8 +4,6 @@ Invariant: a finding that the request log does not prove has occurred in two run
 evidence is that the command failed, the command has also passed another run without faults.
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Callable, Sequence

@@ -3,8 +3,6 @@
 The search uses indentation, so it needs no parser.
 """
 
-from __future__ import annotations
-
 import linecache
 import os
 import re

@@ -4,8 +4,6 @@ Invariant: a test is rerun inside its worker, so the number of starts of the com
 unless a worker hangs or dies.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack, closing

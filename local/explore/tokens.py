@@ -3,8 +3,6 @@
 A mapper such as ElectroDB takes every token, and gives it to the application in an encoding of its own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

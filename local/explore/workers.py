@@ -12,8 +12,6 @@ A worker sends these messages, and waits for the response to each:
 A copy of a call sends `parameters` and `request` before each request, and finally its `outcome`.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Collection, Generator
 from contextlib import closing, suppress

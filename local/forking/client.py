@@ -1,7 +1,5 @@
 """The supervisor's side of the fork server (local.forking.server)."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

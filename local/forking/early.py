@@ -3,8 +3,6 @@
 The command and the servers both need what this module imports, so those imports happen only once, before the fork.
 """
 
-from __future__ import annotations
-
 import encodings.idna  # noqa: F401
 
 import access.accounts  # noqa: F401

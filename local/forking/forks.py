@@ -1,7 +1,5 @@
 """Forks this process so that the child is independent of it: own session, default signals, no inherited files."""
 
-from __future__ import annotations
-
 import gc
 import os
 import signal

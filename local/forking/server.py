@@ -12,8 +12,6 @@ Invariants: this process has no threads and never opens a store or a connection,
 the client's socket is closed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import importlib

@@ -3,8 +3,6 @@
 Invariant: `Contents.others` lists every resource that a reset would delete and a seed could not restore.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import closing, suppress
 from dataclasses import dataclass, field

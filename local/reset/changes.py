@@ -4,8 +4,6 @@ Invariant: if `position_of` returns the same Position twice, no table, setting o
 it returns None.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from topology.placement.assignment import CATALOG_PARTITION

@@ -3,8 +3,6 @@
 The clients of the control API keep their layers, so a layer outlives the cluster in which it was captured.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ Invariants: nothing is deleted unless every cluster has a router that responds; 
 in a temporary cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass

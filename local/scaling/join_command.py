@@ -3,8 +3,6 @@
 The node validates its other options itself, but accepts any AZ, so this module catches a misspelled AZ.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress

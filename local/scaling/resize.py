@@ -5,8 +5,6 @@ move afterwards. Invariant: a new process is recorded in the data directory befo
 at any step `down` stops it and `up` starts it.
 """
 
-from __future__ import annotations
-
 import itertools
 import shutil
 from collections.abc import Collection, Iterator

@@ -3,8 +3,6 @@
 Invariant: the split point is chosen once, before anything is sent, so a retried request cannot split twice.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from local.base.errors import EXIT_USAGE, CommandError

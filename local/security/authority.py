@@ -3,8 +3,6 @@
 Certificates carry the key identifiers, key usages and constraints that strict verifiers require.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Iterable

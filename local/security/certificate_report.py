@@ -1,7 +1,5 @@
 """Lists the certificates in a directory, with their expiry and their problems. Used by `trizone certs` and `doctor`."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -8,8 +8,6 @@
 Invariants: a certificate that another authority signed is never replaced; every file is replaced atomically.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

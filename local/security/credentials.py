@@ -3,8 +3,6 @@
 A command acts as root if it can read the access file. Otherwise it uses the AWS variables of its environment.
 """
 
-from __future__ import annotations
-
 import os
 import ssl
 from collections.abc import Mapping

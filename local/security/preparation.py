@@ -3,8 +3,6 @@
 Invariant: an existing access file is never changed, and neither are certificates from another authority.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection
 from contextlib import suppress

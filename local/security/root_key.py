@@ -3,8 +3,6 @@
 Invariant: nothing here creates, changes or deletes a key or a store.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection, Iterable
 from pathlib import Path

@@ -10,8 +10,6 @@ Invariants: a secret is deleted from the data directory only when it is durable 
 after a crash. The secrets of another data directory are never used, changed or deleted.
 """
 
-from __future__ import annotations
-
 import glob
 import json
 import os

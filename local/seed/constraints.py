@@ -1,7 +1,5 @@
 """Checks a given value against the constraints of a CloudFormation parameter. Pure."""
 
-from __future__ import annotations
-
 import re
 import warnings
 from collections.abc import Callable

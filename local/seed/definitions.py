@@ -1,7 +1,5 @@
 """Validates CreateTable requests and DescribeTable responses as the router would, and builds their tables. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """The syntax of .env files, and which of them each version of the Serverless Framework reads. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds the files of a seed, detects their syntax, and reads them as a stream of records. Blocking."""
 
-from __future__ import annotations
-
 import io
 import os
 import re

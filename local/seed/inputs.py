@@ -1,7 +1,5 @@
 """The inputs that the files of a seed can refer to: parameters, the region, environment variables and other files."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Iterable, Mapping

@@ -3,8 +3,6 @@
 Only what a table uses is evaluated. A value that is known only in a deployed stack is refused, never guessed.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from contextlib import suppress

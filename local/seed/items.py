@@ -1,7 +1,5 @@
 """Validates the items of a seed as PutItem would, and collects them by table. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace

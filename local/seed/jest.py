@@ -1,7 +1,5 @@
 """The tables and items in the configuration of jest-dynamodb or jest-dynalite. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 from typing import Any

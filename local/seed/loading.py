@@ -4,8 +4,6 @@ Invariant: a table has the tag INCOMPLETE_TAG from its creation until it is comp
 has the tag, and leaves any other existing table untouched. Loading never deletes anything.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Set
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress

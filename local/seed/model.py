@@ -1,7 +1,5 @@
 """A seed that has been read and validated. Pure."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Wraps each value of a seed file with its position, so that errors can name the file and line. Pure."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator

@@ -3,8 +3,6 @@
 Tables are read first and items second, so the order of the files does not matter.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence

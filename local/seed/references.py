@@ -1,7 +1,5 @@
 """Finds and reads the files that a Serverless Framework service refers to. Blocking."""
 
-from __future__ import annotations
-
 import glob
 import os
 import re

@@ -1,7 +1,5 @@
 """The seed that a data directory was last started with, which `trizone reset` restores."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator, Mapping, Sequence

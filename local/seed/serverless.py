@@ -1,7 +1,5 @@
 """Reads the tables of a Serverless Framework service, whose `resources` are CloudFormation fragments. Blocking."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Any

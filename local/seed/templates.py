@@ -1,7 +1,5 @@
 """The tables of a CloudFormation or SAM template. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress

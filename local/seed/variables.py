@@ -3,8 +3,6 @@
 No code is run. A value that must come from AWS, a plugin or a script is refused, even if it has a fallback.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from functools import cached_property

@@ -1,7 +1,5 @@
 """The tables and sample data of a NoSQL Workbench model. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any, Final

@@ -3,8 +3,6 @@
 Invariant: a local port is reported as free only after it has been bound successfully.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

@@ -3,8 +3,6 @@
 Invariant: regions share no port, node data directory or archive.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from pathlib import PurePath
 from typing import Final

@@ -4,8 +4,6 @@ The result is pure, because the caller supplies the port check. Invariants: a da
 `up` to the next. Settings that are incompatible with the stored data are rejected before anything starts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path

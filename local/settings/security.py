@@ -3,8 +3,6 @@
 Invariant: a data directory that had access control or TLS keeps them until the user turns them off explicitly.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path

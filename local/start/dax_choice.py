@@ -4,8 +4,6 @@ Invariants: `--dax` stays in effect for a data directory until `--no-dax` is giv
 change while any process runs, because routers and cache nodes read the list only when they start.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The steps of `trizone up` for one cluster, which may be one of several regions."""
 
-from __future__ import annotations
-
 import shlex
 import shutil
 import sys

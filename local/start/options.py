@@ -1,7 +1,5 @@
 """The options of `trizone up` and `trizone run`, for everything that starts a cluster."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal

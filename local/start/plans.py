@@ -3,8 +3,6 @@
 Invariant: no settings are written unless those of all regions are valid.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace

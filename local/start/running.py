@@ -3,8 +3,6 @@
 Invariant: if a region does not start or the seed cannot be loaded, everything that was started is stopped again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass

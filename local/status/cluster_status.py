@@ -4,8 +4,6 @@ Invariant: anything that no process reported is shown as unknown. A node counts 
 itself, in the highest term.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from typing import Any

@@ -3,8 +3,6 @@
 Used by `trizone status`, `trizone encryption` and `trizone doctor`. Invariant: it contains no secrets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, dataclass, replace

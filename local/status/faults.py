@@ -3,8 +3,6 @@
 Invariant: a place that could not be checked is named, so that an empty list is never mistaken for a clean cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Queries every process of a cluster, for the commands that report or heal its faults."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from local.base.processes import ProcessTable, wait_for_end

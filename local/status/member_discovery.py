@@ -3,8 +3,6 @@
 This also works in a read-only directory, because the discovered members are kept in memory too.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from local.base.errors import CommandError

@@ -4,8 +4,6 @@ Used by `trizone node` while it waits. Invariant: progress is derived from the c
 stop and resume at any time.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Literal
 

@@ -1,7 +1,5 @@
 """Formats the status of a cluster as tables and lines of text, for `trizone status` and `trizone up`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from datetime import UTC, datetime
 

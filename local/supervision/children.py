@@ -3,8 +3,6 @@
 Owned by local.supervision.supervisor. Invariant: a process is reported as stopped only after it has exited.
 """
 
-from __future__ import annotations
-
 import contextlib
 import resource
 import signal

@@ -3,8 +3,6 @@
 Invariant: a fault counts as healed only once the cluster no longer reports it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import closing, contextmanager
 

@@ -1,7 +1,5 @@
 """Waits during `trizone up` until the partitions have leaders. The supervisor passes in `Poll` and `Pause`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from local.status.cluster_status import ClusterStatus

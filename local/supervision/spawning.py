@@ -1,7 +1,5 @@
 """Starts the processes of a cluster: from a fork server if there is one, and otherwise in new interpreters."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path

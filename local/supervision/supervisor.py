@@ -5,8 +5,6 @@ foreground cluster leaves no process behind. A process that dies is reported but
 on purpose.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import os

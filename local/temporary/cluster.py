@@ -3,8 +3,6 @@
 Invariant: however this process ends, no process or file of the cluster is left, unless it was started with `detach`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace

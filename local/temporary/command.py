@@ -4,8 +4,6 @@ Invariant: the command gets each signal once. At a terminal, it shares this proc
 keyboard, and Ctrl-C reaches it directly. Elsewhere it has a group of its own, and all of that group is signaled.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

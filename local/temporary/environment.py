@@ -1,7 +1,5 @@
 """The environment in which a program's AWS clients reach a temporary cluster instead of AWS. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 from urllib.parse import urlsplit

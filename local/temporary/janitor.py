@@ -4,8 +4,6 @@ It waits for the end of a pipe that only the owner holds. It has a session of it
 it survives Ctrl-C and a kill of the owner's whole process group.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

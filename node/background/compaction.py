@@ -3,8 +3,6 @@
 Invariant: compactions run in a thread, and for at most a tenth of the time unless disk space is short.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 

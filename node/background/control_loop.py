@@ -8,8 +8,6 @@ decisions are made in node.background.lifecycle, node.background.move_steps and 
 Invariant: reports are soft state, repeated until they take effect. Only log entries change durable state.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Collection, Sequence

@@ -9,8 +9,6 @@ TTL was disabled or uses another attribute. An item is deleted only if it has ex
 partition's voters, including this node.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import NamedTuple

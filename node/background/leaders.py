@@ -6,8 +6,6 @@ first leader skips the SETTLED_S wait. A transfer also waits until the routers c
 its backlog fits into one round trip.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -4,8 +4,6 @@ Used only with --leave-on-stop. Invariant: the node keeps serving until the clus
 fails, the node shuts down normally and keeps its replicas.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Final

@@ -4,8 +4,6 @@ Partition leaders use `entries_for` and `add_progress`, and the catalog's leader
 step is idempotent and derived from the catalog and the applied state, so a new leader can continue at any point.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Set
 from dataclasses import dataclass, field
 from typing import Protocol

@@ -4,8 +4,6 @@ Invariant: every step is derived from the group's current membership and the cat
 where the old one stopped, and the same steps clean up after an abandoned move.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass
 from types import MappingProxyType

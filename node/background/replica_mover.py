@@ -6,8 +6,6 @@ step until the catalog's leader has confirmed that the node's copy of the catalo
 node would undo the previous leader's move.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Invariant: every known node is tried eventually, because all of the catalog's re
 was down. Every node, leader or not, responds with its catalog if that is newer than the sender's.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from copy import deepcopy

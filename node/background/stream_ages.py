@@ -7,8 +7,6 @@ Records that already existed when this process began to track the stream are an 
 with runtime.steady_clock, but only after GRACE_S awake, which leaves time for a wrong clock to be corrected.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from node.background.stream_lifecycle import TRIM_SLACK

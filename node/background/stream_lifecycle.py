@@ -4,8 +4,6 @@ Invariant: every command is idempotent and derived from the catalog, the time an
 continues where the old one stopped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from node.machine.history import History

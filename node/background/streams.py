@@ -5,8 +5,6 @@ disabled, or have been rolled over by command. The others take turns: a few time
 enabled streams and as many disabled ones are evaluated.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Iterator
 

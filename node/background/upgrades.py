@@ -4,8 +4,6 @@ Invariant: the level is never lowered. A node that is not reporting therefore bl
 as lost or the operator excludes it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ Values that can be read during a scrape are in node.monitoring.host_metrics. Inv
 in advance, so no operation pays for a label lookup.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram

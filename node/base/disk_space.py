@@ -5,8 +5,6 @@ covers the flushes and compactions that the jobs cause, on all nodes that share 
 checked, and a node stops when a write fails.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from pathlib import Path

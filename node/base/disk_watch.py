@@ -4,8 +4,6 @@ Invariant: time in which this process did not run, such as after SIGSTOP or whil
 against an operation, which may finish as soon as the process resumes.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

@@ -3,8 +3,6 @@
 node.process.wiring implements the interfaces with gRPC and uvloop, and the simulation implements them in virtual time.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable
 from dataclasses import dataclass, field

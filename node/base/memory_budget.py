@@ -5,8 +5,6 @@ followers, and requests with their responses. If the configured sizes do not fit
 minimums.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from replication.group import ReplicationSettings

@@ -3,8 +3,6 @@
 Invariant: memory use is bounded regardless of the workload.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from collections.abc import Callable
 from typing import Final

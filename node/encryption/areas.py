@@ -4,8 +4,6 @@ An area is either a whole column family (LOG, OUTBOX or HISTORY), or the rows of
 a replica. An area's name is the family's number or the rows' key prefix. Each area has an encrypted record in META.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from node.encryption.rows import hidden_bound

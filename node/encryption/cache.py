@@ -3,8 +3,6 @@
 Invariant: a row is found only by its exact stored key and value, so an entry is never stale and never hides damage.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from node.encryption.rows import RowCipher

@@ -4,8 +4,6 @@ They are loaded before the store is opened, so that a missing or wrong root key 
 durable in the file before it encrypts any value, and stays there until no value needs it.
 """
 
-from __future__ import annotations
-
 import base64
 from pathlib import Path
 from typing import Final

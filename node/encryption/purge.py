@@ -4,8 +4,6 @@ Old keys and values survive in table files until they are compacted, in the unus
 the manifest, which lists the first and last key of every table file that has ever existed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import glob
 import os

@@ -4,8 +4,6 @@ Invariant: a row that fails authentication, or that is plaintext where it must b
 never returned.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -8,8 +8,6 @@ hash alone determines the order of partition keys, so rows keep their order. No 
 byte, and no partition key starts with two zero bytes.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from dynamo.keys import PARTITION_HASH_BYTES, delimited_end

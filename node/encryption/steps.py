@@ -4,8 +4,6 @@ Invariant: everything is derived from the catalog and from the nodes' latest rep
 the old one stopped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 

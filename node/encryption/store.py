@@ -7,8 +7,6 @@ table.
 Invariant: the record of an encrypted area (node.encryption.areas) is written in the same batch as the area's rows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path

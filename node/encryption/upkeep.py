@@ -5,8 +5,6 @@ if, before the purge began, every replica on this node had applied the table's f
 longer write plaintext.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from typing import Final, Protocol

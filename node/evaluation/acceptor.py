@@ -4,8 +4,6 @@ Invariants: a ballot is promised at most once, so no two proposers share a ballo
 because it no longer honors its promises.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

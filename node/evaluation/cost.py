@@ -4,8 +4,6 @@ Used by node.leader.evaluator and node.evaluation.range_pages to decide what mus
 about a microsecond. Estimates count bytes and punctuation, so they are the same on every machine and in the simulation.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from dynamo.limits import EXPRESSION_BYTES_MAX

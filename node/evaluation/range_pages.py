@@ -14,8 +14,6 @@ one exception: if no key could follow the last entry within the range, `last_key
 rejects such a key as a start key (dynamo.queries.start_keys).
 """
 
-from __future__ import annotations
-
 import math
 import struct
 from collections.abc import Callable, Iterator

@@ -4,8 +4,6 @@ Invariant: a page for the archive (a base page) carries the time of the table st
 never mistakes its rows for an older state.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterator
 from itertools import groupby

@@ -5,8 +5,6 @@ read from the store, as in node.evaluation.range_pages. A thread then scores and
 requests one page after another, so a node keeps no state for a search between its pages.
 """
 
-from __future__ import annotations
-
 import math
 import os
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Invariant: an operation is checked when it is evaluated, not when it arrives, be
 between. Only a partition with children needs the check. Operations whose key is a transaction id are never rejected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from node.machine.lineage import Lineage

@@ -4,8 +4,6 @@ Applied records are committed and equal on all replicas, so no quorum is needed.
 fewer rows, but reports a shard as ended or trimmed only after the end or trim is committed.
 """
 
-from __future__ import annotations
-
 from dynamo.limits import STREAM_PAGE_BYTES_MAX, STREAM_RECORDS_MAX
 from node.machine.stream import StreamRecords
 from wire import data_pb2

@@ -7,8 +7,6 @@ Invariant: a score depends only on the two vectors, not on the other rows that a
 cannot give such scores, because BLAS sums the rows of a matrix in different orders.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Sequence
 from itertools import accumulate

@@ -4,8 +4,6 @@ It runs on the event loop or in a thread. Invariant: the same operation and item
 rejection is returned as a value, and nothing here accesses the store.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -3,8 +3,6 @@
 Invariant: links, disk and clocks are updated together, so no effect remains after a rule is cleared or expires.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

@@ -6,8 +6,6 @@ Invariant: every frame passes through a shaped pipe unless that pipe is clear, s
 calls such as status and faults are not shaped, like a machine's out-of-band console.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable

@@ -4,8 +4,6 @@ Invariants: every rule expires, so a chaos run that is killed leaves no lasting 
 and the error explains how to fix it.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass

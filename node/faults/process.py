@@ -1,7 +1,5 @@
 """Lets a node process do to itself what `kill -9` and `prlimit` do from outside. runtime.pauses has `kill -STOP`."""
 
-from __future__ import annotations
-
 import os
 import resource
 import signal

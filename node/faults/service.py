@@ -4,8 +4,6 @@ It is registered only if `fault_injection.enabled` is set; otherwise calls fail 
 changes or reveals anything before its token has been checked, in constant time.
 """
 
-from __future__ import annotations
-
 import hmac
 from typing import Any
 

@@ -4,8 +4,6 @@ Invariant: an injected failure raises an OSError like a real disk, so the node m
 directly to the wrapped store and have no overhead.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import threading

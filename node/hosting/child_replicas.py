@@ -4,8 +4,6 @@ Implements node.machine.state.Births. Invariant: every voter whose log has the S
 is then sent a snapshot. A majority of the child's replicas therefore start with the child's rows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -5,8 +5,6 @@ and leadership is confirmed afterwards, which proves that this node led all the 
 cannot be proved current or needs the disk, it gets TRANSACTION_CONFLICT, and the router falls back to two rounds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from node.evaluation.writes import OK

@@ -4,8 +4,6 @@ Invariant: the replica is deleted only after a durable copy of the store has its
 its group. After a restart, the leader finds the difference again (replication.raft.log_checks).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

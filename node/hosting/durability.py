@@ -4,8 +4,6 @@ Invariant 2: a message that depends on a journal write is sent only after the en
 write. A sync covers only the batches that were written before it started.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 

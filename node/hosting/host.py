@@ -5,8 +5,6 @@ queues work and marks the groups that need a turn; node.hosting.turn_scheduler d
 an entry point stops the process (`stops_process`).
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from functools import partial

@@ -7,8 +7,6 @@ After a restart, the own replica may hold changes that the majority has lost, su
 use again. It is therefore withheld until a leader has confirmed it, or until it is clear that there is no leader.
 """
 
-from __future__ import annotations
-
 from node.machine.catalog import CatalogPartitionState
 from replication.raft.replica import RaftReplica
 from topology.catalog.records import CatalogRecords, ChangesDoNotFit

@@ -4,8 +4,6 @@ Invariants: the target of a hand-over has a majority that is faster than this no
 its election. Pings do not end quiescence.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from typing import Final

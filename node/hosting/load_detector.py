@@ -1,7 +1,5 @@
 """Detects that a leader is slow because of its load, which a hand-over would only move to another node. Pure."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from typing import Final

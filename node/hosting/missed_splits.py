@@ -8,8 +8,6 @@ Invariant: a node whose copy of the Split entry may have counted for the commit 
 child's rows are on a majority without it (docs/decisions/0042).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

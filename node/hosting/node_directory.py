@@ -6,8 +6,6 @@ Invariant: the list is stored whenever it changes, because all founding nodes ma
     META `seen`     the ids of the founding nodes that have ever connected, separated by spaces
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Lets a request handler commit an entry that the node itself creates, and wait for the outcome."""
 
-from __future__ import annotations
-
 import asyncio
 
 from node.hosting.host import NodeHost

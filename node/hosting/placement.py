@@ -8,8 +8,6 @@ Invariants:
   entries.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 

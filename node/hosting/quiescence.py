@@ -4,8 +4,6 @@ Invariant: quiescence ends before any event reaches a group. `end` then delivers
 arrived in the meantime (replication.batching.heartbeats).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from node.hosting.replica_registry import Replicas

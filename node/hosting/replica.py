@@ -4,8 +4,6 @@ Driven by node.hosting.turn_scheduler. Operations are queued here for the next t
 leader keeps them queued until it is ready. The leader's logic is in node.leader.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from node.base.interfaces import Compute

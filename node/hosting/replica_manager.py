@@ -4,8 +4,6 @@ Invariant: a new replica is given the state that the others already have: the co
 the features of the cluster level.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from node.hosting.child_replicas import ChildBirths

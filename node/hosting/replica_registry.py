@@ -3,8 +3,6 @@
 Invariant: a replica and all its data are deleted in one batch, so a crash leaves both or neither.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 Invariant: a router receives updates in order, because they all travel in the frames of its stream.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from node.base.interfaces import HostSettings

@@ -4,8 +4,6 @@ Invariant: a child counts as lost only if every node that may have a replica of 
 of the parent. A repeated split would otherwise replace the child with older rows (docs/decisions/0042).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

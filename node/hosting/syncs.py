@@ -4,8 +4,6 @@ One sync runs at a time, in a thread, and the next one covers everything written
 that depends on a journal write is sent only after the sync that covers that write.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping
 from typing import Final

@@ -4,8 +4,6 @@ Waking an idle process costs more than the work that it then does. Invariant: wh
 is called every `interval_s`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -7,8 +7,6 @@ its effect is written (invariant 2 of docs/development/architecture.md). A faile
 because the contents of the disk are then unknown.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from node.base.counters import NodeMetrics

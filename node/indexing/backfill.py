@@ -5,8 +5,6 @@ writes in flight, and is proposed after those writes. Any later write carries it
 index entry are therefore in log order, and no item is missed.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator
 

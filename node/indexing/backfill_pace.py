@@ -4,8 +4,6 @@ Invariants: each partition takes an equal share of the capacity, without coordin
 that is not paced. A waiting backfill picks up a change of capacity or of the throttling switch within CHECK_S.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from typing import Final

@@ -4,8 +4,6 @@ Invariant: the changes depend only on the old item, the new item and the index d
 collection sizes are stored with the item. Global index changes are addressed to the partition of the index key.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple

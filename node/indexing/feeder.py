@@ -7,8 +7,6 @@ starts at the first record that the target is not known to have applied, and omi
 gap and can skip duplicates, even if batches are lost, duplicated or sent by a deposed leader.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections import deque

@@ -4,8 +4,6 @@ Invariant: the write is already committed and applied, so the response is the sa
 changes were applied, the wait timed out or the leadership ended. The outbox's size limit bounds how many are held.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable, Mapping

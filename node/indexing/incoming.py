@@ -4,8 +4,6 @@ Invariant: any replica may acknowledge a feed that it has already applied, becau
 other feed is accepted only by a ready leader, which acknowledges it after its entry is committed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from node.indexing.partition_map import ClusterView

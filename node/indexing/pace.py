@@ -4,8 +4,6 @@ All partitions that a node leads share one instance. After each period with a la
 for an equally long cooldown, up to COOLDOWN_S_MAX. A table with many indexes thus slows mostly its own writes.
 """
 
-from __future__ import annotations
-
 # At this backlog, writes with large index changes are rejected. Otherwise they would arrive faster than the disks can
 # store their copies, until no write to any table commits in time.
 LARGE_BACKLOG_BYTES = 4 * 1024 * 1024

@@ -4,8 +4,6 @@ Invariant: the ring comes only from the catalog. Until the node has one, a write
 than sent to the wrong partition.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Protocol
 

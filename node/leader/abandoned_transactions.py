@@ -5,8 +5,6 @@ see the same votes and so reach the same outcome (topology.base.transaction_outc
 from the logged votes alone, and this module keeps no state that a later leader would need.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable

@@ -6,8 +6,6 @@ write that is rejected here has had no effect. While commits are slow, the limit
 write that times out after it was proposed has an unknown outcome.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import insort_left
 from collections import deque

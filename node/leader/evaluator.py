@@ -8,8 +8,6 @@ cached between attempts, so each attempt gets further.
 Invariant: the thread runs only pure functions, and a result is used only for the inputs that it was computed from.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Sequence
 from functools import partial
 from typing import Any, Final

@@ -6,8 +6,6 @@ Invariant: every step that can fail, be deferred (node.leader.evaluator) or rais
 modified.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 

@@ -4,8 +4,6 @@ Invariants: the set of indexes comes from this partition's log, never from the c
 misses no index. Any rejection happens before the write is added to the log entry.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from dynamo.indexes import IndexDefinition, IndexKind

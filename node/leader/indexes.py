@@ -4,8 +4,6 @@ Invariant: progress is taken only from applied state, and is recorded only throu
 is discarded when the term ends, because the last proposals may not have been committed.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

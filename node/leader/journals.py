@@ -3,8 +3,6 @@
 Invariant: an acceptor responds only after every row that it read or changed is committed.
 """
 
-from __future__ import annotations
-
 from base64 import b64decode, b64encode
 
 import orjson

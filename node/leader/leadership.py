@@ -11,8 +11,6 @@ In each turn the Leadership evaluates the queued writes and proposes them, usual
   Every write with a client's request id is treated as a retry, because the first attempt may arrive last.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Invariant: a key is locked or watched as soon as the leader evaluates the vote o
 Without transactions, `Locks.guards` is empty, and a write pays only for testing an empty dictionary.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

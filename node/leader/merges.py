@@ -4,8 +4,6 @@ Invariants: an item converges to the write with the highest version, regardless 
 cannot be decided yet is left for the sender's next attempt, and never delays a client.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from node.evaluation.writes import OK, Decision

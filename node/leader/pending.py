@@ -4,8 +4,6 @@ Writes are evaluated against these values, so many entries can be in flight with
 stays in the overlay until the last entry that writes it has ended.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from node.indexing.changes import Effects, collection_bytes, collection_row

@@ -4,8 +4,6 @@ An entry has ended once it is applied or this leader has given up on it. Invaria
 the entry's mutation `i`. Every waiting request gets exactly one response, after its entry has ended.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator
 from itertools import repeat

@@ -5,8 +5,6 @@ confirmation rounds (replication.batching.read_rounds). Invariant: a round start
 arrived, and the state that those reads need was written to the store in an earlier turn.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol
 

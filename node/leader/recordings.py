@@ -4,8 +4,6 @@ The leader logs the worker's progress, and reports the recording's closed time. 
 time after the closed time, because later entries get later timestamps and a transaction commits later than its votes.
 """
 
-from __future__ import annotations
-
 from node.evaluation.writes import OK, Decision
 from node.leader.proposals import Proposal
 from node.leader.write_context import WriteContext

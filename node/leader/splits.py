@@ -4,8 +4,6 @@ Invariants: no transaction that is open at the Split entry has an item or a toke
 is appended while the Split entry is in flight, so all later writes are evaluated against the new range.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

@@ -5,8 +5,6 @@ vote. The first round of a multi-partition read gets an immediate response. That
 that the values read are committed and unchanged, and that this replica is still the leader.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final
 

@@ -4,8 +4,6 @@ Invariant: the actions are evaluated in order, by the same rules as single write
 until all of them have been evaluated.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from node.evaluation.writes import OK, Decision, depends_on_item

@@ -5,8 +5,6 @@ but its response waits until the vote's entry is committed. An end is rejected o
 has no catalog yet. Index changes are computed at commit, because the indexes may have changed since the vote.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from node.base.transaction_statistics import EndedTransaction, TransactionStatistics

@@ -6,8 +6,6 @@ the target has the whole log and takes over.
 Invariant: the pause always ends, whether the transfer succeeds, is refused, times out or the leadership is lost.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from replication.latencies import low

@@ -1,7 +1,5 @@
 """The context in which a leader evaluates writes, and helpers shared by the handlers of all kinds of write."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from node.evaluation.writes import OK, Decision

@@ -4,8 +4,6 @@ Called by node.machine.state for every entry. Invariant: applying is total and d
 has the same effect on every replica and never fails.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from node.machine.entries import UNREMEMBERED_VERSION, SkippedMutations, responses_of

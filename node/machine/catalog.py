@@ -5,8 +5,6 @@ stored as one record. From then on, each table and stream is a Catalog message o
 records is the whole catalog. Invariant: a change is written in the same batch as the applied index.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from node.machine.applier import EntryApplier

@@ -9,8 +9,6 @@ rebuild the rows from the log. A row is stored no later than the batch that trun
 store rows at different times, but readers get the same rows.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator
 from operator import attrgetter

@@ -5,8 +5,6 @@ write batch holds none of its rows that contain a partition key. A new table or 
 one, the batch is written to the store before the mark is added.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from dynamo.indexes import IndexDefinition, IndexKind

@@ -4,8 +4,6 @@ Used by the leader, which writes entries, and by node.machine, which applies the
 older program would misread a new kind of entry. The older program then rejects the entry instead.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from node.machine.requests import REQUEST_ID_BYTES

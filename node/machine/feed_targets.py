@@ -5,8 +5,6 @@ owned its key before any split, and `owner` finds the current target. Invariant:
 always in the same queue, regardless of the leader's catalog.
 """
 
-from __future__ import annotations
-
 from wire import log_pb2
 
 

@@ -4,8 +4,6 @@ A replica has one current generation (node.machine.state), and stages an incomin
 (node.machine.installer). Generation numbers are local to the replica. A logical key omits the generation's prefix.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterable, Iterator
 from itertools import chain

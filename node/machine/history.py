@@ -6,8 +6,6 @@ or is deferred (node.machine.deferred_rows). A write that leaves its item unchan
 the outboxes of global tables are exceptions, and record every write (docs/decisions/0033 and 0034).
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterator
 from itertools import chain

@@ -4,8 +4,6 @@ The small records are cached in memory. For the outbox only metadata is cached, 
 sent. Invariant: applying is total and deterministic, and the effects of one entry follow the order of the calls.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable
 from typing import Final, NamedTuple

@@ -3,8 +3,6 @@
 Created by node.machine.state. Invariant: the snapshot is invisible until `commit`, so a crash leaves the old state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from node.machine.generation import Generation

@@ -4,8 +4,6 @@ A founding partition that has never split has no record, because it owns everyth
 only shrinks, and only at its upper end.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from node.storage import keyspace

@@ -6,8 +6,6 @@ another region. So a local write wins over every write that this partition has s
 read (docs/decisions/0034).
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from node.machine.lineage import Lineage

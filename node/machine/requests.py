@@ -6,8 +6,6 @@ deterministic and never fails, so eviction depends only on the log. Eviction del
 advances `forgotten_time`. A write issued up to that time may have been applied even if its id is not here.
 """
 
-from __future__ import annotations
-
 import struct
 from collections import deque
 from collections.abc import Iterable

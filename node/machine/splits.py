@@ -4,8 +4,6 @@ The write batch must hold no rows, and no row is copied. The child gets a copy o
 and of each stream's shard record. Request ids, votes, the index outbox and stream records stay with the parent.
 """
 
-from __future__ import annotations
-
 from node.machine.generation import Generation
 from node.machine.history import History
 from node.storage import keyspace

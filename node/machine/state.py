@@ -5,8 +5,6 @@ cannot be read stops the process, and the applied index is written in the same b
 (invariant 1).
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator
 from copy import copy

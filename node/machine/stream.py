@@ -4,8 +4,6 @@ Invariants: applying is total and deterministic. Positions increase strictly, re
 Reads stay within the remaining rows, because scanning the tombstones of trimmed rows is slow.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator
 from typing import Final

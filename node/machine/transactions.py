@@ -8,8 +8,6 @@ transactions are evicted. An eviction moves `forgotten_time` past the transactio
 for that transaction cannot cause a second vote.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable
 from functools import partial

@@ -5,8 +5,6 @@ search is still filling it. Invariant: a cached block equals a scan of its range
 and the entries of a filled block never change.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections import OrderedDict
 from collections.abc import Iterable

@@ -3,8 +3,6 @@
 Invariant: the leader proposes one plan at a time, so every plan starts from a catalog that includes the previous plan.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from node.hosting.host import NodeHost

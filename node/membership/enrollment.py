@@ -4,8 +4,6 @@ Called before the store is opened. Invariant: all local checks run before the no
 leaves no node in the catalog.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import dataclasses

@@ -10,8 +10,6 @@ known ids before any other message. Nodes that disagree about an id refuse each 
 The ids are stored in META `directories`, as a JSON object keyed by node.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

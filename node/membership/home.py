@@ -9,8 +9,6 @@ Invariant: node.json has the disk id before the node asks to join, and has the s
 in any group. A member whose store is empty has therefore lost its data, and must not vote.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import re

@@ -3,8 +3,6 @@
 Invariant: the request carries the disk id, so a retry after a lost response or a crash does not add a second node.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from typing import Any, Final

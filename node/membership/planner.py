@@ -5,8 +5,6 @@ report for `replace_after_s`, or for LEAVING_TIMEOUT_S if the node is being remo
 leader was running counts.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Mapping, Set
 from typing import Final

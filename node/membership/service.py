@@ -4,8 +4,6 @@ The catalog's other replicas forward a join once, because the new node's own lin
 Invariant: retrying a call is harmless, regardless of the outcome of the first attempt.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial

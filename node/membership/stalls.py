@@ -3,8 +3,6 @@
 Invariant: a move is marked as stalled only after the current catalog leader has seen no progress for `stall_timeout_s`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple

@@ -5,8 +5,6 @@ it applies that entry, and returns the rows' digests in pages. Invariant: compar
 share of the event loop, and expire when idle, because a frozen state pins the store's files and memtables.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 A scrape runs in its own thread, which must not touch the groups, so the event loop reads the values on its behalf.
 """
 
-from __future__ import annotations
-
 import concurrent.futures
 from collections import Counter
 from collections.abc import Callable, Iterable

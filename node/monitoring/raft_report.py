@@ -1,7 +1,5 @@
 """Builds the response to `Admin.Raft`. It has the indexes and terms of log entries, but none of their contents."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Sequence
 from typing import Final

@@ -3,8 +3,6 @@
 Invariant: at most one check of each kind is in flight, however often it is requested.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Final

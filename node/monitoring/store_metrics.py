@@ -3,8 +3,6 @@
 They are read during a scrape, without the event loop, because any thread may read RocksDB's counters.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Protocol

@@ -1,7 +1,5 @@
 """The sizes and the recent reads of a replica's streams, for the status of its node."""
 
-from __future__ import annotations
-
 import heapq
 
 from node.machine.history import History

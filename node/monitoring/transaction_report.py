@@ -4,8 +4,6 @@ It is shown by `trizone transactions` and the console. Invariants: only a partit
 transactions, so each is listed once per partition. The report's size is bounded regardless of the workload.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from heapq import nlargest
 from itertools import chain, islice

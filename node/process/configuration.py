@@ -3,8 +3,6 @@
 Invalid arguments or settings end the process with status 2, before the store is opened.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

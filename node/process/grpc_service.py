@@ -3,8 +3,6 @@
 Invariant: frames carry batches of operations and responses, and no coroutine waits for a single operation.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import os

@@ -3,8 +3,6 @@
 Called by node.__main__. Invariant: damage is logged and recorded in the data directory before anything else is done.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import os
 import sys

@@ -3,8 +3,6 @@
 Invariant: syncs never overlap, and no sync or disk read is running when the store is closed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import queue
 import sys

@@ -3,8 +3,6 @@
 On SIGTERM or SIGINT the node transfers its leaderships before it stops.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import os

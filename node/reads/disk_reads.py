@@ -4,8 +4,6 @@ An operation that gets NotCached is set aside, and runs again from the start onc
 thread only fills caches. Every value is read on the event loop, so a slow load can never return a stale value.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from functools import partial

@@ -6,8 +6,6 @@ item. Otherwise a client that just got the response to its own write could miss 
 Invariant: a read sends no message to other nodes and waits at most WAIT_S_MAX, so it succeeds even without a quorum.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Final, NamedTuple
 

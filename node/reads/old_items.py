@@ -3,8 +3,6 @@
 A leader needs them to evaluate a write. If the table has a stream, every replica also needs them to apply the write.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final

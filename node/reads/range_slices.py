@@ -11,8 +11,6 @@ first slice. Nothing is read for a router that has disconnected, is not consumin
 On a busy node, a vector search may exceed the budget by a few milliseconds (node.evaluation.search_pages).
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from functools import partial

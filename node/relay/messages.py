@@ -4,8 +4,6 @@ Invariant: Raft's messages never take a detour, so a cut link has its real effec
 may be lost at any point, because its sender retries.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

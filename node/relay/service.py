@@ -4,8 +4,6 @@ Invariants: a stream is relayed at most once, and its frames stay in order. A re
 admits. When either half of a stream ends, so does the other, which the two ends treat like any broken stream.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import aclosing, suppress

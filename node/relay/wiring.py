@@ -1,7 +1,5 @@
 """Puts together a node's detours and its relay methods, for real and simulated processes alike."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

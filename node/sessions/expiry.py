@@ -4,8 +4,6 @@ It stands in for a router's session, so that a TTL deletion follows the same pat
 operation gets exactly one response.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from node.evaluation.writes import Decision

@@ -4,8 +4,6 @@ It stands in for a router's session, so that these operations follow the same pa
 operation gets one response, addressed to its sender. Losing a response is harmless, because senders retry.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import count
 

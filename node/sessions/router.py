@@ -5,8 +5,6 @@ frames, so that they do not delay small ones. The queue is bounded by the router
 large items stay in the store until there is memory for them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable

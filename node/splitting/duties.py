@@ -4,8 +4,6 @@ Driven by node.background.control_loop. Invariant: everything is derived from th
 leader continues where its predecessor stopped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from node.hosting.host import NodeHost

@@ -3,8 +3,6 @@
 Invariant: the number of samples per second is bounded, whatever the rate of operations.
 """
 
-from __future__ import annotations
-
 import random
 from collections import defaultdict, deque
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Admin.Split, the call behind `trizone partition split`."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from node.hosting.host import NodeHost

@@ -4,8 +4,6 @@ A large partition is estimated from the first and last keys of its table files. 
 because most of it may be in a memtable, which exposes no key range.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

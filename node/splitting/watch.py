@@ -4,8 +4,6 @@ Invariants: a request is soft state, which every report of the node repeats whil
 again only after it has changed, so an idle node reads nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -6,8 +6,6 @@ current boot. If only the process dies, the operating system keeps its writes, a
     META `powered-by`    the boot id
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from replication.ports import Family, Store, StoreReader

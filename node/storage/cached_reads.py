@@ -1,7 +1,5 @@
 """The reads of node.storage.rocks that never wait for the disk, and the loads that they ask for."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any

@@ -4,8 +4,6 @@ Invariant: a compaction may use the disk's reserve (node.base.disk_space), and n
 can therefore free space while other jobs are waiting for space.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from itertools import pairwise

@@ -5,8 +5,6 @@ possibly nested. Invariants: permanently unreadable data counts as damage, becau
 every start. A temporary failure is not damage, because a full disk must not cause a store to be set aside.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 

@@ -9,8 +9,6 @@ The most recent damaged store is never deleted.
     <folder>.damaged-<time>         a damaged store, or a copy with a diverged replica; the newest few are kept
 """
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 from collections.abc import Callable

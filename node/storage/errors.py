@@ -3,8 +3,6 @@
 Invariant: a store that has raised StoreError is not used again. Its contents are unknown until it is reopened.
 """
 
-from __future__ import annotations
-
 
 class StoreError(Exception):
     """The store cannot be opened, read, written or synced. The message names the directory and the reason."""

@@ -8,8 +8,6 @@ that differs for each zone.
 The slots follow the wall clock, so nodes need no coordination, even after a restart. Clock skew only costs speed.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 SLOT_MS = 4_000

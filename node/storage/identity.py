@@ -4,8 +4,6 @@ Invariant: a directory belongs to one node of one cluster, and a group's initial
 different initial memberships, one group could elect two leaders. Later membership changes are in the group's log.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import orjson

@@ -4,8 +4,6 @@ It also models RocksDB's behavior on a full disk and at power loss: batches are 
 the journal from some byte on, and a batch that has lost any byte is dropped completely.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 

@@ -13,8 +13,6 @@ and logs. Checksums are left to RocksDB. The option `track_and_verify_wals_in_ma
 loss, but RocksDB 9.8 crashes when such a store is opened read-only without that option, as earlier releases do.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from pathlib import Path

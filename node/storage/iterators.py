@@ -1,7 +1,5 @@
 """Turns the iterators of node.storage.rocks into generators of pairs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

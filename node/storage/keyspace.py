@@ -19,8 +19,6 @@ After a split, the child's rows (all keys that start with a ring hash, including
 replica may store later (node.machine.deferred_rows). The replicas' physical prefixes may differ.
 """
 
-from __future__ import annotations
-
 import struct
 from typing import Final, NamedTuple
 

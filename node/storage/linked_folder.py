@@ -4,8 +4,6 @@ Invariant: the store's directory is only read. Whatever RocksDB or rocksdict wri
 repaired manifest) goes into a temporary directory, and is deleted with the links.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

@@ -4,8 +4,6 @@ rocksdict's iterators hold the interpreter lock while they wait for the disk, so
 event loop. Plain file reads release the lock. The bytes are discarded, and only RocksDB interprets the rows.
 """
 
-from __future__ import annotations
-
 import mmap
 import os
 import re

@@ -4,8 +4,6 @@ The record only decides where a read runs, never what it returns. If it is wrong
 a needless detour through a thread.
 """
 
-from __future__ import annotations
-
 import threading
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Used to limit how much data a node receives, for the progress of moves, and for 
 at most one partition, even if several keep their rows under one prefix.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field

@@ -12,8 +12,6 @@ upper bound, and the upper bound is a dangling pointer. An iterator without boun
 creation.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections.abc import Callable, Iterator

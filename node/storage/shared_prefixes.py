@@ -5,8 +5,6 @@ Invariant: a prefix is deleted as a whole only by its last user, and is not give
     META `u group(4)`    the prefix of the group's rows, if it has shared a prefix since its last snapshot
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from node.storage import keyspace

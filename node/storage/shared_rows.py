@@ -4,8 +4,6 @@ The key of such a row is a *head* followed by a ring hash. The head is the prefi
 token bucket. A share is therefore one key range for each head. An empty `end` stands for the end of the ring.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from typing import NamedTuple

@@ -7,8 +7,6 @@ close, so it may lag after a power loss. Damage that hides only the last seconds
 The file `SYNCED` is `magic(8) sequence(8) crc(4)`, and is overwritten in place with a single write.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

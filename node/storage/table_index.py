@@ -4,8 +4,6 @@ The layout is that of RocksDB's block-based table, format version 6, with one re
 only guides node.storage.read_ahead, so checksums are not verified.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 from pathlib import Path

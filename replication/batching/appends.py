@@ -7,8 +7,6 @@ the sync that covers the entries. A record that does not qualify for the fast pa
 These messages are sent only in a cluster that has reached `wire.levels.SHARED_APPENDS_LEVEL`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from replication.batching.heartbeats import ALL_GROUPS

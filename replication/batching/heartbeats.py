@@ -9,8 +9,6 @@ tells a follower anything new is handled as that APPEND. While the node is quies
 groups are not updated at all: `wake` passes them the latest heartbeats before any other event reaches them.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final

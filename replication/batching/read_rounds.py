@@ -11,8 +11,6 @@ A request that includes its send time also asks for a short lease: the follower'
 follower grants the lease by echoing the time. Older Trizone versions, which have no short leases, never echo it.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterable, Mapping, Set
 from typing import Final

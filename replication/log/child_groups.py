@@ -4,8 +4,6 @@ Every voter that applies that entry writes the same initial state, so the child 
 installed one snapshot (docs/decisions/0042).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from replication.log.group_records import put_membership

@@ -10,8 +10,6 @@ Records in META:
 - `k group(4)` -> `version(1) crc(4) Membership`: the newest membership that this node has seen in the catalog.
 """
 
-from __future__ import annotations
-
 import struct
 
 from google.protobuf.message import DecodeError

@@ -13,8 +13,6 @@ Records:
 - META `l group(4)` -> `version(1) crc(4) ms(8)`: the time since which writes may be missing
 """
 
-from __future__ import annotations
-
 import _socket
 import socket
 import struct

@@ -8,8 +8,6 @@ Records: META `r group(4)` -> `version(1) nonce(8)`: the rebuild mark. The nonce
          META `c group(4)` -> empty: in addition to the rebuild mark, if only the tail of the log was lost.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Container, Iterable
 

@@ -4,8 +4,6 @@ Invariant: the checksum of a sealed record covers both its key and its content. 
 under the wrong key, is therefore rejected.
 """
 
-from __future__ import annotations
-
 import struct
 import zlib
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ Invariants: they are applied, and end at the base of the log. They are no longer
 them.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import NamedTuple
 

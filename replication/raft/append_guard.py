@@ -7,8 +7,6 @@ Invariant: matching entries are never removed, and nothing at or below the commi
 Entries match only if their contents do, because a group that has lost writes may use a term twice.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -4,8 +4,6 @@ Raft allows a follower to learn of a commit at any time, so this is safe. Entrie
 and a follower that becomes the leader releases all its commits at once.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from typing import Final

@@ -8,8 +8,6 @@ transfer, so one broken link causes no election. A vote is sent only after it ha
 rebuilt takes no part in an ordinary election.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

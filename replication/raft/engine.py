@@ -5,8 +5,6 @@ conflicting log entries. The other modules of this package check every message b
 depends on private names, it refuses to run with any other build of pysyncobj (docs/decisions/0003).
 """
 
-from __future__ import annotations
-
 import hashlib
 import inspect
 import zlib

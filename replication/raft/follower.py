@@ -6,8 +6,6 @@ records a vote for its current leader. A replica that the leader contradicts cha
 reads (replication.raft.log_checks).
 """
 
-from __future__ import annotations
-
 import math
 
 from replication.group import ReplicaParts

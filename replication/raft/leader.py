@@ -6,8 +6,6 @@ Invariants: a response counts only in the term that it carries. Every proposal a
 callback, at the latest when the leadership ends.
 """
 
-from __future__ import annotations
-
 import math
 
 from replication.group import ProposalCallback, ReadCallback, ReplicaParts

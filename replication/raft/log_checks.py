@@ -7,8 +7,6 @@ Invariants: a vote counts only if the candidate has the voter's committed entrie
 a leader tells it to, and that leader has a quorum without it.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from itertools import islice
 

@@ -7,8 +7,6 @@ Invariant: a recovery starts only if every voter has reported, the intact voters
 quorum still has a log. The recovery uses the newest log, which contains everything that survived.
 """
 
-from __future__ import annotations
-
 import enum
 from dataclasses import dataclass
 

@@ -6,8 +6,6 @@ confirmations uses the quorums listed here. Requests are accepted from any leade
 adds the sender may not have arrived yet. The kinds in replication.messages.RESPONSES are accepted only from members.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -4,8 +4,6 @@ Modelled on the probe and replicate states of etcd's tracker. Invariant: while p
 and a rejection of any other append changes nothing.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Iterable, Sequence

@@ -9,8 +9,6 @@ so nothing that survived on any voter is lost. The winner reports that writes ma
 indexes and ids that the lost entries may have used.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from replication.group import ReplicaParts

@@ -3,8 +3,6 @@
 Invariant: a read is confirmed only by a round that started after the read arrived.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final
 

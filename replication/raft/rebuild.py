@@ -4,8 +4,6 @@ The replica may vote again once it has every entry that a leader had at some mom
 every other voter must also have confirmed that it follows this leader. docs/decisions/0012 has the protocol and proof.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

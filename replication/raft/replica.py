@@ -10,8 +10,6 @@ The node creates it and calls it on its event loop. Each part owns its fields, a
 - `leader`: everything that a leader needs. It is None unless this replica leads.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from itertools import islice

@@ -4,8 +4,6 @@ Invariant: a follower's copy of an entry counts towards a commit only once the l
 followers that are being rebuilt never count. Their responses are used only for flow control.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

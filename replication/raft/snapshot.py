@@ -7,8 +7,6 @@ Invariants: a crash at any point leaves either the old state or the new one. Chu
 from one leader and term.
 """
 
-from __future__ import annotations
-
 import math
 import struct
 from collections.abc import Iterator

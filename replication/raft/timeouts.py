@@ -3,8 +3,6 @@
 Invariant: no election timeout is shorter than the configured minimum. Leader stickiness and leases depend on that.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from replication.group import ReplicaParts

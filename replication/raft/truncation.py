@@ -4,8 +4,6 @@ Invariants: only applied entries are dropped. Entries that a follower still need
 load the follower would otherwise need one snapshot after another.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from replication.group import ReplicationSettings

@@ -7,8 +7,6 @@ acceptor drops anything that arrives on an older connection. Both ends are notif
 are never carried over to the next connection. The groups resume by probing.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Container, Mapping

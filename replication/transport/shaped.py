@@ -6,8 +6,6 @@ Invariants: a pipe holds a bounded number of bytes and then blocks its writer, l
 wakes a waiting reader. A frame bypasses a pipe only if no rule affects it and all earlier frames have been handled.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncIterator, Callable

@@ -4,8 +4,6 @@ Invariant: under every rule, frames stay in order and none is missing from the m
 packets, so loss appears as delay, and eventually as a broken stream.
 """
 
-from __future__ import annotations
-
 import enum
 import math
 from collections import deque

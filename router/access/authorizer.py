@@ -7,8 +7,6 @@ Called on the event loop, and from the threads of large requests and of the cons
   one catalog version.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Final, NamedTuple

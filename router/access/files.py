@@ -3,8 +3,6 @@
 Invariant: a file that cannot be read or parsed changes nothing. The last good version stays in force.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from pathlib import Path

@@ -4,8 +4,6 @@ Invariants: the listener, never a header, determines aws:SourceVpce and the endp
 one `AccessVersion`, which is replaced as a whole, so the console's threads need no lock.
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ Invariants: expressions are read by the same parsers as in the operations, key v
 not modified. If the keys of a request cannot be determined, DynamoError is raised. Keys are never silently omitted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 

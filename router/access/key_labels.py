@@ -4,8 +4,6 @@ The authorizer cannot wait for KMS, so `services.kms.labels` keeps a copy of the
 Invariant: a condition is never evaluated on a KMS key that is not in the copy yet.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Final
 

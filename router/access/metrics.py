@@ -1,7 +1,5 @@
 """Exports the counters of authentication and of private links to Prometheus. No label comes from a request."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily

@@ -1,7 +1,5 @@
 """The argument and result types of the rules that list each operation's required permissions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Warnings about policies that arrive in requests, for the router's log and for `trizone status`."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from runtime.logs import get_logger

@@ -1,7 +1,5 @@
 """The request rate of a private link, shared by its HTTP port and its SDK port."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dynamo.errors import DynamoError

@@ -4,8 +4,6 @@ Invariants: recording credentials have exactly the permissions of the principal 
 principal can read the recording.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace

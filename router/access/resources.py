@@ -1,7 +1,5 @@
 """Looks up a resource's table, resource policy and tags in the catalog."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from functools import lru_cache

@@ -3,8 +3,6 @@
 Invariant: an operation that is missing from RULES is denied to every caller whose permissions are checked.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import partial

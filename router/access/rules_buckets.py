@@ -4,8 +4,6 @@ The cluster accesses S3 with its own credentials, so the caller's S3 permissions
 The objects are not known yet. Invariant: a prefix is denied if a policy denies any object that could be under it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

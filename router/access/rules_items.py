@@ -1,7 +1,5 @@
 """The permissions of operations on items: single, in batches, in transactions and as PartiQL statements."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import partial
 from itertools import chain

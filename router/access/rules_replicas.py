@@ -4,8 +4,6 @@ Invariants: items flow both ways between replicas, so a caller who connects two 
 Changing a setting that the replicas share needs the permission on each of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

@@ -3,8 +3,6 @@
 On a cluster without an access file, every caller is the root user and any role can be assumed.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from typing import Final

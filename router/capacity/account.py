@@ -5,8 +5,6 @@ becomes a claim, which waits for the next draw (one round trip to the shared buc
 in flight, every claim is decided exactly once, and an unused account returns its stock and stops its timer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Final, NamedTuple

@@ -5,8 +5,6 @@ throttles the router's waiting requests, and takes a stock of units for the requ
 Invariant: every unit that a router grants was taken from the buckets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from math import inf

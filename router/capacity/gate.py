@@ -5,8 +5,6 @@ it has succeeded or its condition has failed. A client's retry of a write is nev
 may have been applied.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, NamedTuple

@@ -3,8 +3,6 @@
 Invariant: the meter reads no clock and has no timer, so an idle process stays idle.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -4,8 +4,6 @@ The counters are updated when the meter is drained, so they add no cost to a req
 and reads only copies and values that are replaced as a whole. Invariant: no label contains an item's key.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator

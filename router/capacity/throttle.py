@@ -1,7 +1,5 @@
 """The accounts of the throttled tables that this router has served, kept in step with the catalog."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dynamo.indexes import IndexDefinition, IndexState

@@ -5,8 +5,6 @@ a write changes an exhausted index depends on the stored item, so the partition'
 treated like a global index whose units are bytes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final

@@ -5,8 +5,6 @@ for another reason is charged in full, as in DynamoDB. A transaction that has co
 reported as throttled when the client retries it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final

@@ -3,8 +3,6 @@
 Invariant: units and events are exact. Keys are a random sample whose weights add up to an unbiased estimate.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, NamedTuple
 

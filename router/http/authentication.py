@@ -4,8 +4,6 @@ Invariant: `authenticate` gives every request either a verified caller or an err
 preflight requests need no signature.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from functools import partial

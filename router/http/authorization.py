@@ -4,8 +4,6 @@ Invariant: nothing here raises, and a malformed header gives the default scope. 
 the region from the verified signature instead.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final

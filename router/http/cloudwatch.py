@@ -3,8 +3,6 @@
 Used by services.cloudwatch, and for authentication errors. Invariant: a response uses the protocol of its request.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 from datetime import datetime

@@ -3,8 +3,6 @@
 A decompressed body has the same size limit as a plain one, and decompression stops at that limit.
 """
 
-from __future__ import annotations
-
 import re
 import zlib
 from functools import lru_cache

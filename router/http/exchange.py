@@ -4,8 +4,6 @@ Invariant: each request gets exactly one response. A second one is dropped, so t
 responding cannot shift the responses on a pipelined connection.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from access.callers import NOBODY, Caller

@@ -5,8 +5,6 @@ handling. Invariant: a request that is accepted here means the same to httptools
 unknown header, a partial request, several requests) is left to httptools.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -3,8 +3,6 @@
 Invariant: a header that is not listed here cannot influence a response, except through a signature.
 """
 
-from __future__ import annotations
-
 TARGET = 1
 AUTHORIZATION = 2
 EXPECT = 3

@@ -4,8 +4,6 @@ Such a client is usually the SDK with the wrong port. It gets a gRPC status, bec
 deadline. Other clients get status 505.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from h2.config import H2Configuration

@@ -1,7 +1,5 @@
 """The listening sockets of the HTTP endpoint."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

@@ -4,8 +4,6 @@ Invariants: any input leads to a response or to a closed connection, never to an
 make the router hold is bounded by router.limits.
 """
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from typing import TYPE_CHECKING, cast

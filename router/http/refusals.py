@@ -3,8 +3,6 @@
 Invariant: in a body, `__type` and `message` alone tell a client what was wrong.
 """
 
-from __future__ import annotations
-
 from dynamo.errors import DynamoError
 from router.http.responses import JSON_TYPE, error_body
 

@@ -7,8 +7,6 @@ Invariant: the memory that a client can make the router hold is bounded by route
 is rejected before more of it is read.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, NoReturn
 
 import httptools

@@ -4,8 +4,6 @@ Invariant: every response has a Content-Length, a Date, a unique `x-amzn-Request
 its body. DynamoDB SDKs check the last two.
 """
 
-from __future__ import annotations
-
 from email.utils import formatdate
 from itertools import count
 from typing import Final

@@ -4,8 +4,6 @@ Invariant: connections, buffered body bytes and waiting times are bounded. One t
 callback per event loop turn flushes all responses.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Invariant: this module never rejects a request, and accepts only what access.sig
 goes through the HTTP parser to that verifier, which also produces the errors.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from hashlib import sha256

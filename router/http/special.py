@@ -4,8 +4,6 @@ They use a subclass of Exchange, so that ordinary requests pay nothing for these
 to every response, including errors.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from functools import partial

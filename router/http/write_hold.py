@@ -4,8 +4,6 @@ Invariants: a hold only delays requests and responses, and never changes their c
 everything is released after RELEASE_AFTER_S.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections import deque

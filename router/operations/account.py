@@ -1,7 +1,5 @@
 """DescribeLimits and DescribeEndpoints. The quotas are those of a new AWS account, and are not enforced here."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import orjson

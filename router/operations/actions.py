@@ -4,8 +4,6 @@ Errors are reported in DynamoDB's order: invalid actions first, then missing tab
 their table's schema. The last kind cancels the transaction.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from hashlib import blake2b
 from typing import Any, Final, NamedTuple

@@ -5,8 +5,6 @@ immediately, because queuing it would keep its body in memory. A read that does 
 waits, at most as long as an operation may take. An admitted request counts against the budget until its response.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Any, Final

@@ -4,8 +4,6 @@ An item without a result is returned as unprocessed, as the client sent it excep
 never guessed. The call gets one response, after every operation has ended.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

@@ -4,8 +4,6 @@ Each key is read separately, so the batch is not isolated from concurrent writes
 if its read times out or its item does not fit in the response.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Sequence
 from typing import Any, NamedTuple

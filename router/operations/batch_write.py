@@ -5,8 +5,6 @@ response need a result per item. Writes that are throttled or get no result are 
 includes writes with an unknown outcome, because repeating a put or delete is idempotent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 

@@ -4,8 +4,6 @@ orjson creates strings with AVX-512 instructions where it can. On Skylake and Ca
 clock for a while, so one call per request slows down everything that runs on the core (docs/decisions/0028).
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import msgspec

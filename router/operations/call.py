@@ -3,8 +3,6 @@
 The HTTP and gRPC endpoints both implement `Call`. An operation must respond to its call exactly once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import count

@@ -4,8 +4,6 @@ A cancellation has one reason per action, in request order, with the code `None`
 retry a transaction that is in progress, but not one that was cancelled.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any, Final
 

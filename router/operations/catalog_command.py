@@ -4,8 +4,6 @@ After an unknown outcome, a command is retried only if the caller can interpret 
 UUID of a CreateTable identifies a table that an earlier attempt created.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from router.operations.call import Call, Services

@@ -5,8 +5,6 @@ at that revision, so concurrent changes never overwrite each other, and the lose
 error that depends on the table is returned only after a catalog read that began after the request arrived.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial

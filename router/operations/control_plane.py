@@ -1,7 +1,5 @@
 """The core control-plane operations, keyed by their DynamoDB names."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

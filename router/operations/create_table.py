@@ -5,8 +5,6 @@ most `timeouts.table_activation_ms`. boto3's waiter polls once immediately and t
 should already succeed.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any, Final
 

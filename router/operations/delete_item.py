@@ -1,7 +1,5 @@
 """DeleteItem: deletes an item, optionally subject to a condition."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from dynamo.errors import DynamoError

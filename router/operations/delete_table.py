@@ -5,8 +5,6 @@ The response reports DELETING, but is held until this router's copy no longer ha
 deletion protection was checked, so it cannot miss protection that was enabled through another router.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import orjson

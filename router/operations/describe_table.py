@@ -1,7 +1,5 @@
 """DescribeTable and ListTables, served from the router's copy of the catalog."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import orjson

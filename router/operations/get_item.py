@@ -3,8 +3,6 @@
 Without a projection, the stored bytes are copied into the response without being decoded.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from dynamo.errors import DynamoError

@@ -1,7 +1,5 @@
 """Converts the indexes of CreateTable and UpdateTable requests to catalog messages."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import orjson

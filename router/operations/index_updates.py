@@ -1,7 +1,5 @@
 """Validates and plans UpdateTable's changes to global and vector indexes. One index is created or deleted at a time."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -4,8 +4,6 @@ An unknown outcome becomes a 500, and an operation that could not be run becomes
 success or as a failed condition.
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b
 from typing import Any
 

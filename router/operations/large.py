@@ -4,8 +4,6 @@ A request that is too large to be valid is rejected by counting its JSON delimit
 one large request is parsed at a time. Its operation changes router state only on the event loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import re

@@ -3,8 +3,6 @@
 A table is identified by the name or ARN used in the request. An index is listed only if it consumed capacity.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from dynamo.capacity import consumed_capacity_json, read_units, write_units

@@ -4,8 +4,6 @@ Errors are reported in DynamoDB's order: mixed legacy and expression parameters,
 then errors in the expressions themselves.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """PutItem: stores a whole item. The router encodes the item once, and the leader stores those bytes."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from dynamo.errors import DynamoError, validation

@@ -3,8 +3,6 @@
 A collection is stored in a single partition, so each page takes one range read.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import orjson

@@ -3,8 +3,6 @@
 Items are copied into the response as the bytes that the node sent, without being decoded.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any, Final
 

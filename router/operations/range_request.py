@@ -4,8 +4,6 @@ Checks that need no table run before the table lookup, in DynamoDB's order. Lega
 expressions, so both forms produce the same plan.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import orjson

@@ -4,8 +4,6 @@ Every call gets a response. An exception that is not a client error is logged an
 the event loop.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial

@@ -4,8 +4,6 @@ router.access enforces the policies on clusters with an access file. A policy is
 revision is the time of the change in milliseconds, and is always greater than the previous revision.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import orjson

@@ -4,8 +4,6 @@ Tags and policies are stored in the table's settings. A stream's are stored unde
 stream starts with none and is independent of its table.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass

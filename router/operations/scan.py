@@ -4,8 +4,6 @@
 after the response is sent.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from dynamo.errors import DynamoError

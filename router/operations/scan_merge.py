@@ -5,8 +5,6 @@ merged only after all earlier ones. If it does not fit in the rest of the page, 
 exact remaining limits.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ attribute can be sampled, which is quicker than reading up to the limit. The rou
 meanwhile refuses further searches of the range without reading anything.
 """
 
-from __future__ import annotations
-
 import random
 from typing import Final
 

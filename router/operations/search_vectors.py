@@ -4,8 +4,6 @@ Invariant: the pages cover the key range without gaps or overlaps, whichever par
 An item has only one possible key in that range, so a split, move or failover can neither repeat nor skip it.
 """
 
-from __future__ import annotations
-
 import math
 from operator import itemgetter
 from typing import Any, Final, NoReturn

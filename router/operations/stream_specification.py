@@ -4,8 +4,6 @@ The table's settings store what DescribeTable shows: the view type while the str
 permanently.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from dynamo.errors import invalid_parameter, limit_exceeded, resource_in_use, validation

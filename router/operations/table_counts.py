@@ -8,8 +8,6 @@ Invariant: the counts of a small table include every write that was acknowledged
 slow or fails, or a replica delay makes eventually consistent reads stale.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Final, NamedTuple

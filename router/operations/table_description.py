@@ -1,7 +1,5 @@
 """Builds a TableDescription from a table's catalog entry, its counts and the current time."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import orjson

@@ -4,8 +4,6 @@ A table is reported as missing only after a catalog read that began after the re
 never resolves to a local table.
 """
 
-from __future__ import annotations
-
 from dynamo.arns import TABLE_ARN_PATTERN, account_of, canonical_arn, own_account, root_arn
 from dynamo.errors import DynamoError, kms_error, resource_not_found, validation
 from router.operations.call import Call, NeedsCatalog, Services, operation_of

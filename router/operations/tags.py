@@ -3,8 +3,6 @@
 All tags fit in one page, so NextToken is never returned and is ignored in requests, as in DynamoDB.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Hands a call over to a coroutine of a feature (services.jobs.task_runner)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from dynamo.errors import unknown_operation

@@ -4,8 +4,6 @@ Four decreases are allowed per UTC day, and one per hour after that (API referen
 rejected decrease is not recorded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any, Final

@@ -4,8 +4,6 @@ The setting is stored as {"AttributeName", "Enabled", "ChangedAtMs"}. It can be 
 requires 30 to 60 minutes between changes.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import orjson

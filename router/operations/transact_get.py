@@ -1,7 +1,5 @@
 """TransactGetItems: reads up to 100 items as of a single point in time. ExecuteTransaction also uses `read`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final

@@ -3,8 +3,6 @@
 Errors are reported in DynamoDB's order: request structure, expressions, tables, then items.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """UpdateItem: changes or creates an item. The router validates the expressions, and the leader evaluates them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from dynamo.errors import DynamoError

@@ -5,8 +5,6 @@ DynamoDB, the response shows the previous throughput, and reports UPDATING for t
 change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The limits, types and transport interface that both ends of a cross-region call share."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ A method runs at most once per call, so the next router is tried only if the met
 cancelled when it times out or its caller's connection ends.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Collection, Mapping

@@ -4,8 +4,6 @@ The check runs between the endpoints and the operations. Such a request is neith
 local namespace, where a write would appear to succeed but never reach its region.
 """
 
-from __future__ import annotations
-
 from dynamo.errors import DynamoError
 from router.http.server import Dispatching
 from router.operations.call import Call

@@ -4,8 +4,6 @@ No request is written until the router has accepted the hello, so a hung router 
 router that is known to be down fail immediately, while a background task reconnects.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from typing import Final

@@ -4,8 +4,6 @@ Invariant: every queued operation is eventually sent: when its batch is due, whe
 QUIET_TURNS turns of the event loop without a new operation.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

@@ -11,8 +11,6 @@ operation is held longer than the recent turnaround time or HOLD_S_MAX. Operatio
 flight, nor do the slow pages of Query and Scan, or operations that wait for a disk read.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 # With at most this many operations in flight, new operations are sent without waiting for results.

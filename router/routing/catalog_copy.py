@@ -4,8 +4,6 @@ The dispatcher updates it when a node sends a catalog, and operations read it on
 argument). Invariant: the copy only moves to a higher version, and all its parts change together.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

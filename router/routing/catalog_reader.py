@@ -5,8 +5,6 @@ serves all requests that were waiting when it started. The larger the result, th
 (limits.CATALOG_READ_BYTES_PER_MS).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Protocol
 

@@ -3,8 +3,6 @@
 Invariants: nothing is polled while the router reaches a majority of the AZs. The list is saved only when it changes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass

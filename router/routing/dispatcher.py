@@ -4,8 +4,6 @@ Operations are submitted here. Routing decisions are made in RoutingState, Catal
 Only this module, node_link and discovery use the network.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Invariant: the list only moves to higher catalog versions, so a node that was of
 nodes that have been removed since.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from wire import catalog_pb2

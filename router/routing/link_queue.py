@@ -3,8 +3,6 @@
 Invariant: every operation in a frame is marked as sent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Measures a router's links with pings, and finds the nodes that it reaches clearly more slowly than another. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from replication.latencies import span_of

@@ -5,8 +5,6 @@ of one batch share a frame, and frames are sent in order. An operation is marked
 a failed write is never mistaken for an operation that was not sent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 Invariant: a map is immutable and built from a single catalog, so a key is never routed by a mix of old and new data.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple

@@ -4,8 +4,6 @@ Invariants: exactly one of `complete` and `give_up` is called, once. The outcome
 not known, the write fails with `Failure.UNKNOWN`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from enum import Enum, auto
 from typing import Final, cast

@@ -1,7 +1,5 @@
 """The interface through which operations use the dispatcher."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Protocol
 

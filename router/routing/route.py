@@ -1,7 +1,5 @@
 """The routing state of one partition: its leader, term, replicas and parked operations."""
 
-from __future__ import annotations
-
 from collections import deque
 
 from router.routing.pending import Pending

@@ -4,8 +4,6 @@ RoutingState reroutes those operations. Pure (time is an argument). Invariant: a
 operations outstanding and sends nothing. A node that still responds to other operations is merely slow.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from router import limits

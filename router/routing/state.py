@@ -11,8 +11,6 @@ Pure: time is an argument, and operations are sent through the `Stream` interfac
 docs/decisions/0018_request_ids.md has the proof.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from typing import Protocol

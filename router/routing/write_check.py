@@ -6,8 +6,6 @@ write: a reachable leader with a majority. Invariants: at most one round of read
 it, and it ends within limits.WRITE_CHECK_MS.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """Verifies the signature in the stream metadata that opens an SDK session (docs/reference/grpc.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dynamo.errors import DynamoError

@@ -4,8 +4,6 @@ No call runs before the hello is accepted. Streams, calls and unsent responses a
 in flight still get their responses, and new calls are told to try the next router.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 from collections import deque

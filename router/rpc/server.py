@@ -4,8 +4,6 @@ This is a thin I/O layer around `Session`, and awaits nothing per call. The numb
 that does not read is disconnected. At shutdown, clients are notified first and pending responses are sent.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress

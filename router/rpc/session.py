@@ -4,8 +4,6 @@ Each call gets one response, and the responses of one event loop turn share a fr
 server stops reading from it, which bounds the memory that the client can tie up.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 Health is evaluated on each request, so it always agrees with the HTTP health checks.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

@@ -4,8 +4,6 @@ server.core wraps the outcome callbacks, so the transaction code itself counts n
 event loop, and read by metrics scrapes on another thread.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from itertools import count

@@ -1,7 +1,5 @@
 """The outcome that a transaction reports to the operation that started it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum, auto
 

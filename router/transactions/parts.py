@@ -1,7 +1,5 @@
 """Divides the actions of a transaction among its partitions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 

@@ -5,8 +5,6 @@ none has, all the values were current at every moment between the rounds. If one
 round on that node is tried first (node.hosting.colocated_reads).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from router import limits

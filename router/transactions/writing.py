@@ -6,8 +6,6 @@ have applied it, so that every later strong read sees it. A MOVED response count
 voted and will never vote yes.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -3,8 +3,6 @@
 Each function has a portable branch, and a Linux branch only where that is faster or safer.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from typing import Final

@@ -4,8 +4,6 @@ On Linux, fsync also empties the drive's write cache. On macOS it only hands the
 empties the cache, and so makes durable everything that was synced on that drive before.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

@@ -4,8 +4,6 @@ The lifeline is a pipe whose write end only the parent holds. When it closes, th
 Linux from the kernel, and elsewhere from a shell that waits at the read end.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import signal

@@ -1,7 +1,5 @@
 """Features of Linux and its C library, each with a fallback for other systems."""
 
-from __future__ import annotations
-
 import ctypes
 import socket
 import time

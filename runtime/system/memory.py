@@ -3,8 +3,6 @@
 Invariant: the smallest of all limits applies, because a process that exceeds any limit is killed.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import resource

@@ -1,7 +1,5 @@
 """Machine-wide claims on TCP ports, and system-dependent port behavior."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """Processes, CPUs and priorities."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

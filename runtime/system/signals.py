@@ -1,7 +1,5 @@
 """Receives signals one at a time, for a process that passes them on to a child."""
 
-from __future__ import annotations
-
 import os
 import select
 import signal

@@ -4,8 +4,6 @@ The engine has its own socket and directories. Stopping it deletes its bridges, 
 rules and IP forwarding. Its images stay in the cache directory for the next run.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

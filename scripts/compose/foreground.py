@@ -4,8 +4,6 @@ Ctrl-C or SIGTERM stops the engine and its containers, undoes its changes to the
 status is 3 if this machine cannot run an engine.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -4,8 +4,6 @@ If no Docker engine is running, it starts one, which requires root. It pulls ima
 status is 0 on success, 1 on failure, and 3 if this machine cannot run containers.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import signal

@@ -4,8 +4,6 @@ A supporting service whose image is unavailable is reported and skipped. The exi
 Trizone image cannot be built, or 3 if this machine has no Docker engine.
 """
 
-from __future__ import annotations
-
 import os
 import ssl
 import subprocess

@@ -4,8 +4,6 @@ hub.sh runs the control plane, and machine.sh runs each machine. All state is in
 attach to a running cluster, or remove what a killed run left.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -3,8 +3,6 @@
 An incomplete installation is never used, even when two runs install at once.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

@@ -4,8 +4,6 @@ It builds the image from the Dockerfile, unless TRIZONE_IMAGE names one that the
 on success, 1 on failure, and 3 if this machine cannot run the cluster.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import subprocess

@@ -4,8 +4,6 @@ The directory appears only after all checks have passed. The exit status is 0 on
 prerequisite is missing.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import shutil

@@ -1,7 +1,5 @@
 """Checks of a release that only read files: its version, the contents of its wheels and the images' sources."""
 
-from __future__ import annotations
-
 import filecmp
 import re
 import tomllib

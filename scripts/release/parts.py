@@ -1,7 +1,5 @@
 """Builds each part of a release, installs the built files as a user would, and runs tests/packaging/smoke with them."""
 
-from __future__ import annotations
-
 import gzip
 import os
 import re

@@ -4,8 +4,6 @@ Invariant: addresses and credentials come only from the settings, except that `c
 the environment, ~/.aws or a metadata service.
 """
 
-from __future__ import annotations
-
 import os
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ A recording consists of bases, which are full copies of the table, and of runs o
 T equals a base whose `valid_time` is at most T, plus the later changes up to T.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from itertools import groupby, takewhile
 from typing import Any, Final

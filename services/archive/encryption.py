@@ -8,8 +8,6 @@ the nonce are authenticated. The checksum is the CRC-32 of the name and all othe
 a correct checksum can raise KeyUnavailable, and only an altered one can raise Damaged.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import io

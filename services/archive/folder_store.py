@@ -5,8 +5,6 @@ although symlinks that its owner created are followed. If the directory disappea
 disk and not as empty.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

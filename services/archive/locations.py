@@ -3,8 +3,6 @@
 Invariant: a request supplies only a bucket name. Directories, addresses and credentials come from cluster.yaml.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import zlib

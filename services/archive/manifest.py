@@ -7,8 +7,6 @@ A recording for point-in-time recovery has a manifest too, next to its objects. 
 `created_ms` to `moment_ms`, and is encrypted as a whole even while `is_encrypted` is still false.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Callable

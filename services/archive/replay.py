@@ -3,8 +3,6 @@
 Only one archive object of each run is in memory at a time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import groupby
 

@@ -5,8 +5,6 @@ for each version: key length(2) | record length(4) | hybrid time(8) | key | reco
 Invariant: each name is written by only one lease holder, so a deposed worker cannot change an object that is in use.
 """
 
-from __future__ import annotations
-
 import heapq
 import struct
 from collections.abc import Iterable, Iterator, Sequence

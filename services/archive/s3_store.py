@@ -4,8 +4,6 @@ Invariants: every wait has a timeout. The address and the credentials come only 
 `s3.credential_chain` allows credentials from the environment, ~/.aws or a metadata service.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import threading

@@ -3,8 +3,6 @@
 Invariants: an object is either complete or absent. An unreachable store is never mistaken for a missing object.
 """
 
-from __future__ import annotations
-
 import io
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager

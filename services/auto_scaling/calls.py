@@ -1,7 +1,5 @@
 """The context of one Application Auto Scaling request: target lookup, authorization and table changes."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 

@@ -3,8 +3,6 @@
 Invariant: a new capacity and its activity are one catalog change, and follow the rules of UpdateTable.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from dynamo.errors import DynamoError

@@ -1,7 +1,5 @@
 """Reads the demand on a target. For the writes of a global table, it is the sum over all regions."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The Describe operations, with their filters and pages."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final

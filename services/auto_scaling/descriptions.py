@@ -1,7 +1,5 @@
 """Formats targets, policies and activities for Application Auto Scaling responses. Pure."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from dynamo.arns import own_account, scaling_role_arn

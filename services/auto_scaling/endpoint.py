@@ -1,7 +1,5 @@
 """Parses and dispatches the Application Auto Scaling requests on the router's HTTP endpoint."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Registers Application Auto Scaling."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from services.auto_scaling import demand

@@ -1,7 +1,5 @@
 """PutScalingPolicy and DeleteScalingPolicy. A target has one metric, and so at most one policy."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from dynamo.errors import validation

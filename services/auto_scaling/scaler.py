@@ -5,8 +5,6 @@ Invariant: the background task exists only while some scaling target has had rec
 still need scaling in.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """RegisterScalableTarget, DeregisterScalableTarget and the three operations on tags."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Final

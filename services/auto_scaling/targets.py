@@ -4,8 +4,6 @@ A target has the fields of DynamoDB's AutoScalingSettingsDescription, because Up
 targets. A target may also have CreatedMs, SuspendedState and Tags, and its policy may have CreatedMs.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass

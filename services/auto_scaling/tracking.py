@@ -4,8 +4,6 @@ Invariant: a decision to scale needs an evaluation period that began after the l
 never both scale in response to the same demand.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from math import ceil
 from statistics import fmean

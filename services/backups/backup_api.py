@@ -1,7 +1,5 @@
 """The operations CreateBackup, DescribeBackup, ListBackups and DeleteBackup."""
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

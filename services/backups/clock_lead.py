@@ -5,8 +5,6 @@ span have later timestamps, and a restore to a time in it would lack them. Invar
 time stands still. Until then the wrong clock may be this machine's, which must not make any time unrestorable for good.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from runtime.json_type import Json

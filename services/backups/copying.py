@@ -4,8 +4,6 @@ The copy is rate limited, and resumes where an earlier worker stopped. Invariant
 entirely from snapshots, or if all changes since the copy began were recorded.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Builds the table description that a backup stores, and the API's descriptions of backups. Pure."""
 
-from __future__ import annotations
-
 from router.operations.replicas.descriptions import describe_regions
 from router.operations.table_description import billing_mode, describe
 from router.operations.time_to_live import time_to_live_of

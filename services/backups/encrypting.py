@@ -5,8 +5,6 @@ the job that recorded it or the upkeep job. Invariant: jobs that start after a t
 plaintext, so the wait ends.
 """
 
-from __future__ import annotations
-
 from dynamo.arns import table_arn
 from router.operations.tables import SYSTEM_REGION
 from services.backups.keys import ENCRYPTED_WITH

@@ -4,8 +4,6 @@ Expiry cannot be undone. So it uses a time that both this machine and the nodes 
 again that the base which replaces the expired ones is undamaged.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from services.archive.chain import end_of_ms

@@ -1,7 +1,5 @@
 """Registers backups and point-in-time recovery."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from services.backups import backup_api, recovery_api, restore_api

@@ -5,8 +5,6 @@ in the job's progress. The job therefore never needs the KMS. A finished backup 
 the KMS encrypted. Jobs share no cached keys.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import asdict
 from typing import Final

@@ -3,8 +3,6 @@
 Invariant: rows are final values and clients cannot use the table yet, so writing a row twice is harmless.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from typing import Final

@@ -3,8 +3,6 @@
 Each call in a worker thread handles only one object, so that a job can be cancelled quickly.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from contextlib import suppress

@@ -4,8 +4,6 @@ Invariants: requests are retried indefinitely, so that a failover does not undo 
 the job's lease expires, which cancels them. A request to all partitions covers the whole ring, even during splits.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Invariant: restores and exports that have started can finish, even if recovery is disabled or the table is deleted.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from runtime.json_type import Json

@@ -4,8 +4,6 @@ Invariants: an object is live once the saved chain lists it. It is deleted only 
 newest manifest lists it, and no restore or export is reading.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

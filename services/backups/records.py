@@ -6,8 +6,6 @@ record is added for it. That is how a new cluster finds an old cluster's backups
 is removed after its manifest, so that the manifest is not adopted again.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final

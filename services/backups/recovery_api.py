@@ -4,8 +4,6 @@ The table's settings hold the id of its recording. Invariant: disabling recovery
 ends the recording once no restore or export needs it.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from datetime import UTC, datetime

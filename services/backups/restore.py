@@ -1,7 +1,5 @@
 """The job that restores a backup or a point in time. Invariant: the table gets all its items, or it is deleted."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from dynamo.keys import KeySchema

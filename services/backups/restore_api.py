@@ -1,7 +1,5 @@
 """RestoreTableFromBackup and RestoreTableToPointInTime. Each creates a loading table and the job that fills it."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from dynamo.arns import table_arn

@@ -3,8 +3,6 @@
 Invariant: a schedule is identified by its table and name, so setting it again updates it and keeps its backups.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError

@@ -4,8 +4,6 @@ Invariant: a backup's id consists of its due time and a hash of the schedule and
 creates no second backup, and a client's backup is never mistaken for a scheduled one, whatever its name.
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b
 from typing import Final
 

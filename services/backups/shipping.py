@@ -4,8 +4,6 @@ Invariants: nodes trim changes only after their run is durable and listed in the
 shipped in write order, because a replay uses the last one.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Opens the backup or recording that a restore or an export reads, as named by `spec["source"]` of its job."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing
 

@@ -3,8 +3,6 @@
 Invariant: one catalog command creates both the stream and the job, so neither ever exists without the other.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

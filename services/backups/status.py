@@ -1,7 +1,5 @@
 """Reports details of backups, recovery and transfer jobs that the API lacks, for `trizone backup` and the console."""
 
-from __future__ import annotations
-
 from runtime.json_type import Json
 from services.backups.records import Backup, all_backups
 from services.backups.recovery_api import SETTING, has_recovery, window_of

@@ -4,8 +4,6 @@ Invariant: a backup is read back completely before its manifest is written. The 
 first, so a deposed worker can only write the same manifest.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from itertools import islice

@@ -1,7 +1,5 @@
 """Creates the table of a restore or an import. Invariant: it stays CREATING until its job has loaded all items."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from dynamo.errors import DynamoError, invalid_parameter

@@ -3,8 +3,6 @@
 Invariant: a backup is deleted only when `keep` newer backups are AVAILABLE and have no known damage.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime, tzinfo
 from typing import Any, Final

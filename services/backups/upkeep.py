@@ -3,8 +3,6 @@
 There is one such job per cluster. Invariant: it runs as long as any backup record exists.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final

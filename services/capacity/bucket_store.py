@@ -4,8 +4,6 @@ Invariant: a withdrawal (draw) is computed from one revision of an item and stor
 current, so no unit is granted twice, even if a router or leader fails.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import fields
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Decides which limit a load reached or came closest to, and whether a hot key or the capacity is the cause. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Registers the shared token buckets, the history of consumption and the splitting of hot key ranges."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from services.capacity.bucket_store import BucketStore

@@ -4,8 +4,6 @@ Invariant: a read includes everything that this process has counted, exactly onc
 `capacity.save_interval_ms`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

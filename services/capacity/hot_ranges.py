@@ -4,8 +4,6 @@ Invariant: if n processes together use more of a key range than the threshold, a
 of the threshold. That process detects the hot range from its own counts, without reading those of the others.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 Invariant: a caller sees keys only if its policies allow a Scan of those keys for every possible partition key value.
 """
 
-from __future__ import annotations
-
 from access.callers import Caller, Need
 from dynamo.arns import table_arn
 from dynamo.indexes import IndexDefinition

@@ -3,8 +3,6 @@
 Invariant: a caller that may not read the keys gets none, either in the lists or in the summary sentence.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError

@@ -3,8 +3,6 @@
 docs/chaos/hot_keys.md describes the JSON.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from math import ceil, inf

@@ -1,7 +1,5 @@
 """The consumption and the hot keys of a table or global index, minute by minute, summed over all processes."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Final, Literal, NamedTuple
 

@@ -4,8 +4,6 @@ Every step is idempotent, and any number of processes may run it at once. Invari
 this process's catalog copy is never mistaken for a deleted one.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Final
 

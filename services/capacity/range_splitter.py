@@ -5,8 +5,6 @@ writes to global indexes. Invariants: the splitter has no timer. It reads nothin
 made a key range hot.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from math import ceil
 from typing import Final

@@ -1,7 +1,5 @@
 """Adds up the hot keys of several minutes or processes. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from heapq import nlargest
 from operator import attrgetter

@@ -4,8 +4,6 @@ Invariants: no timer runs unless there is something to drain, save or prune. No 
 the process. Saving a tally again replaces its earlier version, so nothing is counted twice.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Sequence

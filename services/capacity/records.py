@@ -3,8 +3,6 @@
 A tally is stored as two records, so that reading the numbers does not fetch the keys.
 """
 
-from __future__ import annotations
-
 import zlib
 from base64 import b64decode, b64encode
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ The history has one total per second, so the replay assumes that the events of a
 size. Seconds in which throttling was on are not estimated: they report what was actually throttled.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Invariant: the text has no control characters, whatever a key contains.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from dynamo.keys import key_text

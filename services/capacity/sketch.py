@@ -4,8 +4,6 @@ Invariant: a key's weight is never overestimated, so uniform load never makes a 
 most the total weight divided by the number of keys that are kept.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from dataclasses import dataclass

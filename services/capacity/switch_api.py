@@ -1,7 +1,5 @@
 """Shows and sets the throttling switches for console.throttling. Invalid requests raise DynamoError."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from dynamo.errors import validation

@@ -3,8 +3,6 @@
 Its partition key `id` is the id of a table or global index. Its sort key `name` identifies the kind of item.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

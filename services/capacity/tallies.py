@@ -3,8 +3,6 @@
 Invariant: the tallies stay within a memory budget, whatever the number of keys and tables, even if saving fails.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from heapq import nlargest
 from operator import itemgetter

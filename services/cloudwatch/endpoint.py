@@ -1,7 +1,5 @@
 """Parses, authorizes and dispatches the CloudWatch requests on the router's HTTP endpoint."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

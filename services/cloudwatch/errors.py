@@ -1,7 +1,5 @@
 """CloudWatch's errors for invalid parameters."""
 
-from __future__ import annotations
-
 from dynamo.errors import DynamoError
 
 

@@ -1,7 +1,5 @@
 """Registers contributor insights and the CloudWatch API."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from services.cloudwatch import insights_api

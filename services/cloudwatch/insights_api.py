@@ -4,8 +4,6 @@ Invariant: a change takes effect immediately, because keys are always recorded. 
 the response to the change.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import orjson

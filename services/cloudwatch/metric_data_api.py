@@ -1,7 +1,5 @@
 """CloudWatch's GetMetricData, for queries with a MetricStat."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

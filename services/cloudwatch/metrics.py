@@ -3,8 +3,6 @@
 Invariant: a minute has a datapoint only if something was recorded in it, or if its provisioned capacity is known.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 

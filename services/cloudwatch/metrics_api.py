@@ -1,7 +1,5 @@
 """CloudWatch's ListMetrics and GetMetricStatistics."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

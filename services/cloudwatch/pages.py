@@ -1,7 +1,5 @@
 """The paging tokens of listings. A token holds the sort key of the last result, so it works on any router. Pure."""
 
-from __future__ import annotations
-
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from typing import Any
 

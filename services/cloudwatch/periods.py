@@ -1,7 +1,5 @@
 """CloudWatch's rules for time ranges and periods. Pure."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 

@@ -3,8 +3,6 @@
 Invariant: a request sees only the tables of its own region, and holds the history of one table or index at a time.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from runtime.json_type import Json

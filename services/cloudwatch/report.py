@@ -4,8 +4,6 @@ An observation is the total of one key in one minute. Only the heaviest keys of 
 except the sums cover only those keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final

@@ -1,7 +1,5 @@
 """The tables and global indexes that CloudWatch reports on. Pure."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from dynamo.indexes import IndexDefinition

@@ -4,8 +4,6 @@ Invariant: the rules are stored in one table setting, keyed by the id of the tab
 inherit the rules, because they copy only a fixed list of settings. Nor does a recreated index, because it has a new id.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass
 from typing import Any, Final, NamedTuple

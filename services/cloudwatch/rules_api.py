@@ -3,8 +3,6 @@
 Invariant: a report omits the minutes before its rule was created, and keys that the caller may not read.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import orjson

@@ -1,7 +1,5 @@
 """Lists the AWS/DynamoDB metrics that a cluster does not keep, and explains why when one is requested. Pure."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from runtime.json_type import Json

@@ -1,7 +1,5 @@
 """The admin port's operations on cluster-wide encryption: the encryption report and root key rotation."""
 
-from __future__ import annotations
-
 from dynamo.errors import service_unavailable, validation
 from runtime.json_type import Json
 from runtime.root_key import RootKey, RootKeyUnavailable

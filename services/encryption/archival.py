@@ -4,8 +4,6 @@ Invariants: every step is derived from the catalog and may be repeated; the rows
 only after the backup is complete.
 """
 
-from __future__ import annotations
-
 from copy import deepcopy
 
 from router.operations.change_table import TableChange

@@ -1,7 +1,5 @@
 """Registers the encryption of tables."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from services.encryption import table_api

@@ -3,8 +3,6 @@
 It exists only while a table has an external key or an unusable one. The built-in KMS reports its changes itself.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 from contextlib import suppress

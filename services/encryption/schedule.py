@@ -4,8 +4,6 @@ Invariant: only the time between two consecutive checks in which the KMS refused
 excludes time in which the KMS did not respond or the cluster was stopped, and jumps of the wall clock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Applies `security.encryption: all` when a router starts."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

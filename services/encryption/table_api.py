@@ -1,7 +1,5 @@
 """Handles the CreateTable and UpdateTable calls that the router passes on because they need the root key or a KMS."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -3,8 +3,6 @@
 Invariant: an ExportDescription is its job's `spec["asked"]`, with all defaults filled in, plus `progress["outcome"]`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from dynamo.arns import table_arn

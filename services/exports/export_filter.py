@@ -4,8 +4,6 @@ The router validates it and the worker applies it. Invariant: it is evaluated li
 and like a Scan otherwise.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import orjson

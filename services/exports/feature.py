@@ -1,7 +1,5 @@
 """Registers exports."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from services.exports import api

@@ -3,8 +3,6 @@
 Invariant: file boundaries depend only on the lines, so every worker writes the same files.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Iterator
 from io import BytesIO

@@ -4,8 +4,6 @@ Invariants: the progress lists only files that are stored. An object that is wri
 deposed worker is harmless. An export is COMPLETED only after its summary is written.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

@@ -3,8 +3,6 @@
 Source: the developer guide, "DynamoDB table export output format". Its `.checksum` files are `.md5` in real exports.
 """
 
-from __future__ import annotations
-
 from base64 import b32encode, b64decode, b64encode
 from collections.abc import Sequence
 from datetime import UTC, datetime

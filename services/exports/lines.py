@@ -3,8 +3,6 @@
 Invariant: an export always produces the same lines in the same order, regardless of the key at which it resumes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import dropwhile, takewhile
 from typing import NamedTuple, Protocol

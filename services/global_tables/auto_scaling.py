@@ -1,7 +1,5 @@
 """The DescribeTableReplicaAutoScaling and UpdateTableReplicaAutoScaling operations."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from dynamo.errors import DynamoError, resource_not_found

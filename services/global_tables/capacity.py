@@ -3,8 +3,6 @@
 The auto scaling settings are the scalable targets of services.auto_scaling, which acts on them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 

@@ -4,8 +4,6 @@ Invariant: once a member has left its global table, or its region has rejected i
 adopts a table for the same member id.
 """
 
-from __future__ import annotations
-
 from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from functools import partial

@@ -4,8 +4,6 @@ Invariant: until a partition that was split off has a cursor of its own, its anc
 one peer therefore always cover the whole hash ring, and they are saved together.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import astuple, dataclass, replace
 

@@ -4,8 +4,6 @@ Invariant: before a request changes a member's key or adds a member to an encryp
 started encryption and accepted the key.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import suppress

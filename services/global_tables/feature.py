@@ -1,7 +1,5 @@
 """Registers global tables."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from services.global_tables import auto_scaling, control, encryption, legacy, receiving, replica_updates, status

@@ -4,8 +4,6 @@ Invariants: the cursor advances only past data that the peer has made durable, a
 anything twice is harmless. After a split, the child's writes are sent after the parent's earlier writes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Plans the changes that bring a replica in line with the shared settings, and defines new replicas' tables. Pure."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import orjson

@@ -1,7 +1,5 @@
 """Sends a member's view of the membership to a peer, on every change and periodically to fetch the peer's view."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

@@ -3,8 +3,6 @@
 Invariant: the group, outbox, job and stream are created by one catalog command, so none exists without the others.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from uuid import UUID
 

@@ -4,8 +4,6 @@ Regions exchange keys with the public hash, because another region may have a di
 keyed hashes.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

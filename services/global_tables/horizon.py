@@ -4,8 +4,6 @@ Invariant: a time T becomes the horizon only if three things held at the same in
 membership. They had sent each other all writes up to T. None of them could still write at or before T.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import Final

@@ -1,7 +1,5 @@
 """The background job of one global table member. It runs while the member exists, and then cleans up."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from functools import partial

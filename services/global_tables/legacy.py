@@ -3,8 +3,6 @@
 A legacy global table has no home region, so a request runs against any of its replicas in this cluster.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from dynamo.arns import own_account

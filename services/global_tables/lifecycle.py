@@ -3,8 +3,6 @@
 Invariant: every step is derived from the catalog and is idempotent, so any worker can resume at any point.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

@@ -4,8 +4,6 @@ Invariants: a member's state only moves forward, so it is safe for messages to b
 is ACTIVE only once its table is serving. A table that has served requests is deleted only at a client's request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Set
 from copy import deepcopy
 

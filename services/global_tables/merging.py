@@ -3,8 +3,6 @@
 Functions that take `splits` address one partition and raise PartitionMoved. The others follow splits themselves.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import Final

@@ -3,8 +3,6 @@
 Invariant: a lag comes from a recent report of the sending region. Without one it is unknown (None), never zero.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final

@@ -6,8 +6,6 @@ Invariant: the sender's membership and the epoch that the merge carries come fro
 can therefore reject late writes from a removed region by their epoch, however stale a router's catalog is.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from dynamo.errors import service_unavailable, validation

@@ -1,7 +1,5 @@
 """UpdateTable with ReplicaUpdates. Each request becomes one command to the local catalog, and jobs do the rest."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Sends shipments from a member to its peers."""
 
-from __future__ import annotations
-
 from services.global_tables.hashes import public_rows
 from services.global_tables.merging import outbox_id_of
 from services.jobs.cluster import Cluster

@@ -3,8 +3,6 @@
 Invariant: a slow peer never delays another.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Set
 from contextlib import suppress

@@ -4,8 +4,6 @@ Abandoning a replica loses the writes that only it had. The decision therefore u
 and any sign of contact restarts the wait. Nothing here is stored: a worker that takes over waits for the full time.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from dataclasses import dataclass

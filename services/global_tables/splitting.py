@@ -1,7 +1,5 @@
 """Groups the rows from another region by local partition. Regions may be partitioned differently. Pure."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from dynamo.keys import PARTITION_HASH_BYTES

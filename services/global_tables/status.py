@@ -4,8 +4,6 @@ Invariants: these calls bypass a link's delay or pause. An unreachable region co
 the result. A cluster without global tables queries no node for its status.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine
 from typing import Annotated, Final

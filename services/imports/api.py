@@ -4,8 +4,6 @@ Invariant: an import's description is built from its job alone: from the request
 `progress`, and `progress["outcome"]`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import orjson

@@ -4,8 +4,6 @@ Invariants: each object is read twice, first for its checksum, because damage to
 after it has produced wrong items. Reading resumes at a saved position only if the object's checksum is unchanged.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import re

@@ -5,8 +5,6 @@ a hybrid time that precedes all its writes, and `unsent` may list records that w
 after its manifest is written, or else reports that the manifest is not available.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import suppress
 from functools import partial

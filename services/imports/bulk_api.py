@@ -3,8 +3,6 @@
 Invariants: a table has one bulk operation at a time. The worker sets CANCELLED only after it has stopped writing.
 """
 
-from __future__ import annotations
-
 import re
 from functools import partial
 from typing import Final

@@ -3,8 +3,6 @@
 Invariant: files are numbered from the saved progress, so a retried batch overwrites its own files.
 """
 
-from __future__ import annotations
-
 import gzip
 from collections.abc import Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ Invariants: records with the same key are written in file order. Different keys 
 request id depends only on its place in the input, so it is applied at most once, whichever worker sends it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Iterable

@@ -3,8 +3,6 @@
 Invariant: an item is rejected exactly if PutItem would reject it. The message also names the attribute.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 

@@ -4,8 +4,6 @@ An empty column named MARK identifies such a file. In any other file, an apostro
 Invariants: `value_of(cell_of(value)) == value`. A cell is never empty, never a formula, and never MARK.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -4,8 +4,6 @@ Invariant: neither is guessed from appearance. The header is the row that names 
 the one that splits the row into those names.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from itertools import islice

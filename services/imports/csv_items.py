@@ -5,8 +5,6 @@ An empty field yields no attribute. Invariant: a row that does not match the hea
 its values may have shifted.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple

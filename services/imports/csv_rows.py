@@ -3,8 +3,6 @@
 The standard `csv` module neither reports which field is malformed nor recovers from an unclosed quote.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """The types that the readers of all formats yield: entries and faults, each with its location in the file."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple

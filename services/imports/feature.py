@@ -1,7 +1,5 @@
 """Registers imports and bulk puts."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from services.imports import api, bulk_api

@@ -1,7 +1,5 @@
 """Reads one file of any supported compression and format as items and faults. Blocking."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import re

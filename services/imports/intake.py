@@ -3,8 +3,6 @@
 Invariant: the position and all counts advance together, after a batch's writes and reports, so nothing counts twice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from typing import Final

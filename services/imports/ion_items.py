@@ -4,8 +4,6 @@ Invariant: this module cuts the input into pieces of bounded size before the Ion
 therefore has a known location, and does not affect other records.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import suppress

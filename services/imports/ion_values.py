@@ -3,8 +3,6 @@
 Invariant: a value for which DynamoDB has no type is a fault, and is never converted into a similar type.
 """
 
-from __future__ import annotations
-
 import io
 import re
 from base64 import b64encode

@@ -4,8 +4,6 @@ Invariants: the table becomes ACTIVE only after its last item is written. If the
 item, the failure is saved first, then the table is deleted, and only then does the import report FAILED.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

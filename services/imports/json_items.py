@@ -3,8 +3,6 @@
 Invariant: any skipped text, other than punctuation between records, is reported as a fault.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter

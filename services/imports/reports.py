@@ -1,7 +1,5 @@
 """Builds the lines of error files, reports and manifests (developer guide, "Bulk put items output"). Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import orjson

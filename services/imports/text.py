@@ -3,8 +3,6 @@
 Invariants: little more than one record is held in memory. Undecodable bytes invalidate only their own record.
 """
 
-from __future__ import annotations
-
 import codecs
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The wrapper for client calls on a router that logs requests."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Final

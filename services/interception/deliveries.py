@@ -4,8 +4,6 @@ The router logs each delivery, and asks the worker to repeat it if a fault rule 
 `Injector.redeliveries` counts each requested repeat until the worker reports on it or exits.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import closing, suppress

@@ -4,8 +4,6 @@ Invariant: the operation still validates and authorizes the whole request and re
 therefore gets its usual error, and an injected fault looks exactly like a real one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any

@@ -3,8 +3,6 @@
 Invariant: the stored data is consistent with the response, and a request that would fail anyway keeps its own error.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

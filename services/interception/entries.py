@@ -1,7 +1,5 @@
 """Turns a record of the request log into an entry, as docs/testing/requests.md describes it. Pure, and never raises."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from itertools import islice

@@ -1,7 +1,5 @@
 """The errors that fault rules inject. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final
 

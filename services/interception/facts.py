@@ -1,7 +1,5 @@
 """Derives a request's tables, keys, shape and applicable faults without running it. Pure."""
 
-from __future__ import annotations
-
 import re
 import zlib
 from collections.abc import Callable

@@ -5,8 +5,6 @@ user sets a delay. A delay that a user has set is left alone. Every wait is boun
 holding or releasing fails.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final, Protocol

@@ -4,8 +4,6 @@ Invariants: without rules, a request passes untouched. A request gets at most on
 selects it. Rules are bounded in number.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from dataclasses import replace

@@ -4,8 +4,6 @@ Invariants: every logged request adds exactly one record, when its response is s
 beyond RECORDS_MAX or BYTES_MAX. The event loop only stores bytes; `entries` decodes them in other threads.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import deque
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 Requests arrive here before they are validated, so members of the wrong type are treated as missing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from itertools import islice

@@ -3,8 +3,6 @@
 Invariant: given the same requests in the same order, a rule selects the same ones.
 """
 
-from __future__ import annotations
-
 import random
 import re
 from typing import Annotated, Any, Final

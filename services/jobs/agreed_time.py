@@ -1,7 +1,5 @@
 """The time as both this machine and the nodes see it, so that no irreversible deletion relies on a single clock."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from services.jobs.cluster import Cluster

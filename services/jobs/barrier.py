@@ -4,8 +4,6 @@ Invariant: a request that arrives while the barrier is closed starts only after 
 The limits on connections and on their requests in flight bound the number of held requests.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass

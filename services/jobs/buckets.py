@@ -1,7 +1,5 @@
 """Handles the bucket owner and encryption members of export, import and bulk put requests. Pure."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from dynamo.arns import own_account

@@ -4,8 +4,6 @@ The child's standard input is a bidirectional socket, and the child should exit 
 its process group are killed when the parent ends for any reason, even if the child hangs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

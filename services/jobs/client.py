@@ -3,8 +3,6 @@
 Invariant: its calls run the same operations as those of external clients. Only this client can use the system region.
 """
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """The cluster as an async API, for a router or a worker. Methods raise DynamoError if the cluster does not respond."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

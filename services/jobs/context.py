@@ -1,7 +1,5 @@
 """The context that a worker passes to every job."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 from collections.abc import Callable

@@ -8,8 +8,6 @@ Invariant: only a successful delivery waits for the router, for at most RESPONSE
 waits until the router responds again.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from typing import Final, NamedTuple, cast

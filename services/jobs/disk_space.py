@@ -1,7 +1,5 @@
 """Lets a job that writes items wait while a node is short of disk space (node.base.disk_space)."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import Final

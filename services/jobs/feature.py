@@ -1,7 +1,5 @@
 """How a feature plugs into the router and the worker. server.features lists the features."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path

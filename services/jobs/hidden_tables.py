@@ -1,7 +1,5 @@
 """Creates the cluster's internal tables when they are first needed."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from typing import Final

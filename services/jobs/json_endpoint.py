@@ -3,8 +3,6 @@
 Invariants: every request that is accepted gets a response. Bodies may contain secrets, so they are never logged.
 """
 
-from __future__ import annotations
-
 import asyncio
 from base64 import b64decode, b64encode
 from collections.abc import Awaitable, Callable, Container

@@ -1,7 +1,5 @@
 """How a feature describes a kind of job to the worker."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Invariants: every write of a holder is conditional on its lease counter, so a de
 that cannot renew stops before another worker may take over. Clocks of different machines are never compared.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from typing import Final

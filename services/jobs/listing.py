@@ -4,8 +4,6 @@ Invariants: for eight hours, a ClientToken identifies one job among those of the
 after the last job that was returned, regardless of which jobs were added or removed since.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from hashlib import sha256, shake_256

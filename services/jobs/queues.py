@@ -5,8 +5,6 @@ Invariants: each kind has its own queue, so a slow bulk put never delays a backu
 starve the others.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple

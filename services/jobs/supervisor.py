@@ -3,8 +3,6 @@
 Invariant: without work, there is no worker process and no timer. A change of the catalog triggers the next check.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import sys

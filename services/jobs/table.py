@@ -4,8 +4,6 @@ Routers write `spec`, and the lease holder writes `progress`. The table is creat
 update is conditional. Because a job is one item, deleting it fences its worker and leaves nothing behind.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator, Callable, Iterator

@@ -1,7 +1,5 @@
 """Turns parts of a TableDescription back into the members of a CreateTable request. Pure."""
 
-from __future__ import annotations
-
 from runtime.json_type import Json
 
 INDEX_MEMBERS = ("LocalSecondaryIndexes", "GlobalSecondaryIndexes", "VectorIndexes")

@@ -3,8 +3,6 @@
 Invariant: every call gets a response, and at most CALLS_MAX are in flight.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Helpers that wait for an event or for slow work, with a timeout or a periodic check."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

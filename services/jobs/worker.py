@@ -4,8 +4,6 @@ Invariants: a job runs only under a lease. A job that fails restarts from its sa
 Long-lived jobs (triggers, recovery, replication) never wait for one-off jobs, either in a queue or for a thread.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The built-in KMS's alias operations."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from runtime.json_type import Json

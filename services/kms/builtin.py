@@ -1,7 +1,5 @@
 """Encryption and decryption with the keys of the built-in KMS."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 

@@ -6,8 +6,6 @@ Each generation has its own key material, derived from the key's secret. The hea
 authenticated.
 """
 
-from __future__ import annotations
-
 import struct
 import uuid
 from collections.abc import Mapping

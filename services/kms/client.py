@@ -1,7 +1,5 @@
 """Selects the built-in or the external KMS, according to the settings."""
 
-from __future__ import annotations
-
 from services.jobs.cluster import Cluster
 from services.kms.builtin import BuiltInKms
 from services.kms.external import external_kms

@@ -1,7 +1,5 @@
 """The cryptographic operations of the built-in KMS. Binary members of requests and responses are bytes."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final

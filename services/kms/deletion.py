@@ -4,8 +4,6 @@ Invariant: a key's secret is erased by a conditional write, so a cancellation ei
 record is kept until the copy in the archive has been deleted too.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from functools import partial

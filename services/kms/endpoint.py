@@ -1,7 +1,5 @@
 """Parses, authorizes and dispatches the KMS requests on the router's HTTP endpoint."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final

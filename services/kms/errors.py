@@ -1,7 +1,5 @@
 """The errors of the built-in KMS that several operations share, with the codes and messages of AWS KMS."""
 
-from __future__ import annotations
-
 from dynamo.arns import root_arn
 from services.kms.port import KmsRefused
 

@@ -4,8 +4,6 @@ A copy is a JSON object with the key's ARN and its secret, wrapped by the root k
 its copy. Functions that do I/O may raise StoreUnavailable, or DynamoError if the cluster does not respond.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial

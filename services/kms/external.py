@@ -4,8 +4,6 @@ Invariant: only a definite response about a key becomes KmsRefused. A hung KMS b
 call's timeout starts when it gets a thread, and the wait for a thread is bounded too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Mapping

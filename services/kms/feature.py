@@ -1,7 +1,5 @@
 """Registers the built-in KMS."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from services.jobs.feature import Feature

@@ -1,7 +1,5 @@
 """The operations of the built-in KMS on keys, their rotation, policies and tags."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Final

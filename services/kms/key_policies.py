@@ -4,8 +4,6 @@ Key policies are not evaluated, so on a cluster that checks permissions, one tha
 such a policy is already stored, the actions that it restricts are denied to everyone.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Final
 

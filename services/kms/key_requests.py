@@ -1,7 +1,5 @@
 """Validates the rules for KMS requests that the service model does not express. Pure. Violations raise KmsRefused."""
 
-from __future__ import annotations
-
 import unicodedata
 from collections.abc import Mapping, Sequence
 from typing import Final

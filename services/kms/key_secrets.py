@@ -3,8 +3,6 @@
 A wrapped secret is bound to the ARN of its key. Every function raises KmsUnavailable if the root key cannot be used.
 """
 
-from __future__ import annotations
-
 from base64 import b64decode, b64encode
 from collections.abc import Iterator
 from contextlib import contextmanager

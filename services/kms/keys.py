@@ -3,8 +3,6 @@
 Automatic rotation needs no background work, because `Key.at` derives the due rotations from the current time.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from typing import Final
 

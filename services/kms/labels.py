@@ -4,8 +4,6 @@ It also copies what the stored key policies restrict. Invariant: the keys are re
 policy restricts one, or a policy that covers the use of a table's key mentions aliases or tags.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """Key ids, aliases and their ARNs. Pure."""
 
-from __future__ import annotations
-
 import re
 import uuid
 from hashlib import sha256

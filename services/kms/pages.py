@@ -1,7 +1,5 @@
 """Pagination for the built-in KMS's list operations. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

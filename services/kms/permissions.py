@@ -1,7 +1,5 @@
 """The permissions that requests to the built-in KMS need."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Final

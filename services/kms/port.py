@@ -1,7 +1,5 @@
 """The KMS interface that tables and the archive use, implemented by both the built-in and the external KMS."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Protocol

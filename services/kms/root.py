@@ -1,7 +1,5 @@
 """Activates a version of the root key. This must happen before the cluster encrypts anything."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from dynamo.errors import service_unavailable, validation

@@ -4,8 +4,6 @@ Invariants: every change is conditional on the revision that was read. Reading c
 key. Methods raise DynamoError if the cluster does not respond.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import asdict, dataclass, replace
 from typing import Final

@@ -4,8 +4,6 @@ Invariant: a table becomes inaccessible only if the KMS that holds its key refus
 enough.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress

@@ -4,8 +4,6 @@ Invariant: an item's records all wait in the same queue (a lane), and leave only
 reordered.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Delivers one stream to a receiver, by running a consumer for each shard whose parent is finished."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -1,7 +1,5 @@
 """POST requests from the event loop to a URL that an operator has configured, limited in time and response size."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 Invariant: a file is complete and durable before the checkpoint moves. A batch always maps to the same file name.
 """
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 from dataclasses import dataclass

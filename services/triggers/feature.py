@@ -1,7 +1,5 @@
 """Registers functions and Kinesis destinations."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

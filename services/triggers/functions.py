@@ -1,7 +1,5 @@
 """The job of an event source mapping, which delivers a stream as Lambda events to a Python function or a URL."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from dataclasses import dataclass, field

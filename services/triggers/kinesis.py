@@ -3,8 +3,6 @@
 Invariant: requests are signed with the credentials in the settings. No other credential source is ever consulted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from base64 import b64encode

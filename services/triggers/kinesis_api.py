@@ -4,8 +4,6 @@ A destination is an entry in the table's settings and a hidden stream, which a w
 Invariant: both change in one catalog command.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ Invariant: Kinesis may receive a record twice, but if only each record's last ar
 arrive in the order of its changes.
 """
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import replace

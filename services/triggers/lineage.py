@@ -4,8 +4,6 @@ A shard's checkpoint is its first unfinished sequence number, or ENDED. Invarian
 its ancestors are finished. The ancestors' checkpoints are dropped, so checkpoints do not pile up as the stream ages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 

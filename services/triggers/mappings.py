@@ -4,8 +4,6 @@ Invariant: a new mapping is stored together with its first checkpoints. The star
 time at which the mapping was created, however late a worker starts its job.
 """
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 from collections.abc import Callable

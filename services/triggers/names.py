@@ -3,8 +3,6 @@
 `trizone trigger add` writes the files in the data directory. Invariant: a request supplies only a name, never a target.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path

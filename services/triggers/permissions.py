@@ -4,8 +4,6 @@ The worker reads a mapping's stream with the cluster's own permissions. A caller
 therefore be allowed to read that stream.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -4,8 +4,6 @@ Invariants: whatever the function does, a call ends within its timeout with a re
 that has hung is never reused.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math

@@ -1,7 +1,5 @@
 """The command line, folder and environment of a Python function's process."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -1,7 +1,5 @@
 """Reports deliveries to the router's request log, and injects the `duplicate` fault."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from runtime.clock import Clock

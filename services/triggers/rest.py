@@ -3,8 +3,6 @@
 Invariant: every accepted request gets a response, and errors use Lambda's format.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """The credentials of a Python function on a cluster with an access file."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 Invariant: the checkpoint passes a record only once it is delivered, filtered out, or discarded and reported.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from contextlib import suppress

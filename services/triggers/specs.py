@@ -4,8 +4,6 @@ Invariant: anything that Lambda accepts for a DynamoDB stream is either accepted
 message that names Trizone.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

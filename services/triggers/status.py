@@ -3,8 +3,6 @@
 Invariant: however much a function prints, the status and the log grow by a bounded amount per second.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

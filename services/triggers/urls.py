@@ -4,8 +4,6 @@ The emulator differs from Lambda in three ways: it reports a failure with status
 function name `function`, and it crashes when a second request arrives during a call.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from contextlib import nullcontext

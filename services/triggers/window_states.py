@@ -5,8 +5,6 @@ starts with the job's id and a slash. Invariant: a name is never reused, so a de
 that is in use.
 """
 
-from __future__ import annotations
-
 from base64 import b64decode, b64encode
 from collections.abc import AsyncIterator, Iterable
 from functools import partial

@@ -5,8 +5,6 @@ and its name is then saved in the same write as the checkpoint. After a failover
 the records before the checkpoint.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 from collections.abc import Awaitable, Callable

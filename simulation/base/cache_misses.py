@@ -1,7 +1,5 @@
 """Chooses the seeds in which rows keep dropping out of the cache, so that requests wait for disk reads."""
 
-from __future__ import annotations
-
 import random
 from typing import NamedTuple
 

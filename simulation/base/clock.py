@@ -4,8 +4,6 @@ The clock keeps running across process restarts. Monotonic time never goes back,
 that leases rely on, unless the machine is on another host. Wall time may jump arbitrarily.
 """
 
-from __future__ import annotations
-
 import math
 import random
 

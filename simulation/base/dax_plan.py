@@ -3,8 +3,6 @@
 Each seed has few kinds of fault, few keys and small limits, so that requests overlap and limits are reached.
 """
 
-from __future__ import annotations
-
 import enum
 import random
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A paused process runs no code while its input queues up, and a dead process has 
 exception in a process ends the run.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Mapping

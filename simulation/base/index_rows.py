@@ -3,8 +3,6 @@
 The code that maintains indexes is deliberately not used here, so that its bugs cannot affect the expected rows.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable
 from dataclasses import replace

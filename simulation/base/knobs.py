@@ -4,8 +4,6 @@ Everything that a seed decides about the shape of its cluster is in one `Knobs` 
 seed injects a few kinds of fault often, which finds more bugs than an even mix of all kinds.
 """
 
-from __future__ import annotations
-
 import enum
 import random
 from dataclasses import dataclass, field, replace

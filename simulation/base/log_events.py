@@ -1,7 +1,5 @@
 """Passes the log events of simulated processes to the run, which uses them to time faults and to count rare cases."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any

@@ -4,8 +4,6 @@ Callbacks run in the order in which they became ready, right after the action th
 time. Timers are events of the `World`. The loop uses no real clock, socket or thread.
 """
 
-from __future__ import annotations
-
 import asyncio
 from asyncio import events
 from collections import deque

@@ -1,7 +1,5 @@
 """Temporarily overrides constants of the production code with the values chosen for a simulation seed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from types import ModuleType

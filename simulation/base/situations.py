@@ -4,8 +4,6 @@ A batch of seeds prints how often each situation occurred, and a soak run fails 
 recognized by an event that a node logs, or by a rare message that it sends (simulation.safety.checks).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping
 from functools import cached_property

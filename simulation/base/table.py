@@ -3,8 +3,6 @@
 Used by simulation.scripted.quiet and the tests that build on it. The workloads use the same key schema.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 import orjson

@@ -3,8 +3,6 @@
 Each line concerns the whole cluster, one group or one key.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 

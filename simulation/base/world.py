@@ -4,8 +4,6 @@ Everything that happens in a run is an event in this queue. No simulated code ma
 address or iterate over a set of strings, so that a seed has the same digest in every process, with or without a trace.
 """
 
-from __future__ import annotations
-
 import hashlib
 import heapq
 import random

@@ -3,8 +3,6 @@
 Ordinary runs have a single region and rarely have backups, so only a mixed batch covers everything.
 """
 
-from __future__ import annotations
-
 ORDINARY = ""
 MIXED = "mixed"
 # Core runs cost a tenth of the others, so they get a share of the time instead of a place in the rotation.

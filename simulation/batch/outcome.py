@@ -3,8 +3,6 @@
 Pickle is not used (invariant 4). Every integer field of a `Report` is included automatically.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter
 from dataclasses import dataclass, field, fields

@@ -3,8 +3,6 @@
 Leaving the pool's context, including by Ctrl-C, kills all workers. A worker that dies fails only its current seed.
 """
 
-from __future__ import annotations
-
 import selectors
 import subprocess
 import sys

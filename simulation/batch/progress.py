@@ -1,7 +1,5 @@
 """Shows the progress of a batch of seeds: a bar on a terminal, and otherwise a line every 30 seconds."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Protocol
 

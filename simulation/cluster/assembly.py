@@ -4,8 +4,6 @@ Nodes and routers run the real code, wired as in node.process.wiring and server.
 disks and networks are simulated.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from functools import partial

@@ -4,8 +4,6 @@ Responses are classified as any SDK user must classify them. After a 500, a brok
 have been applied. After throttling or a 503, it has not.
 """
 
-from __future__ import annotations
-
 import asyncio
 import enum
 import random

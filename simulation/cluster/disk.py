@@ -1,7 +1,5 @@
 """The store of a simulated node, which can also be rolled back to a time before its latest syncs."""
 
-from __future__ import annotations
-
 from collections import deque
 
 from node.storage.in_memory import MemoryStore, _UnsyncedBatch

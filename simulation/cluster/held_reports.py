@@ -1,7 +1,5 @@
 """Delays the reports of splits to the catalog, so that routers, workers and nodes act on stale partition maps."""
 
-from __future__ import annotations
-
 from node.background.control_loop import ControlLoop
 from simulation.base.world import World
 from wire import data_pb2

@@ -4,8 +4,6 @@ Used in runs with backups, triggers, global tables or encryption. As in services
 worker at a time, which dies with the router. An error that a real worker would log as a bug ends the run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial

@@ -4,8 +4,6 @@ simulation.cluster.jobs can make it unavailable or make it lose responses. A sto
 deleted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from io import BytesIO

@@ -4,8 +4,6 @@ In the end, each partition must have exactly the three voters that the catalog n
 partition that has no replica on its node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Mapping
 
 from node.hosting.host import NodeHost

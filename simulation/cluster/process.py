@@ -4,8 +4,6 @@ The process runs the real node.hosting.host.NodeHost with a simulated clock, lin
 take time. A power loss can discard any write that no completed sync covers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

@@ -1,7 +1,5 @@
 """Checks that a strong read is served from a state with every entry that was committed before the read arrived."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterable
 from typing import TYPE_CHECKING, Any
 

@@ -3,8 +3,6 @@
 Only the list of nodes survives a restart. When a router dies, its open requests fail with a broken connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial

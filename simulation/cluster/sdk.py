@@ -4,8 +4,6 @@ Half of the seeds use it. Framing and gRPC between the SDK and the router are no
 not respond, the write's outcome is unknown, and it may still be applied later.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Mapping
 

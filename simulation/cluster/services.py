@@ -1,7 +1,5 @@
 """The daemons and the gRPC service of a simulated node, wired as in node.process.wiring."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

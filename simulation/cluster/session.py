@@ -1,7 +1,5 @@
 """A router's session with a simulated node, for clients that bypass the routers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from node.sessions.router import RouterSession

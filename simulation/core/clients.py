@@ -3,8 +3,6 @@
 Invariant: the history of every key is linearizable, except for writes that were lost when disks dropped synced data.
 """
 
-from __future__ import annotations
-
 import math
 import sys
 from functools import partial

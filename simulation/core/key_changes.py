@@ -1,7 +1,5 @@
 """Enables encryption in a cluster without routers, by proposing the catalog command that a router would send."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from runtime.root_key import RootKey

@@ -1,7 +1,5 @@
 """Chooses the random settings (knobs) of a core run from its seed. Pure."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 Invariant: after the faults, every group serves again unless docs/decisions/0012 allows it to stay unavailable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from functools import partial
 from itertools import product

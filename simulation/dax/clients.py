@@ -1,7 +1,5 @@
 """The clients of a DAX run. They call the cache nodes without a network, which allows the strictest checks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The database interface of a DAX run, implemented by a model and by a simulated storage cluster."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """Injects the faults of a DAX run at random times. Every fault heals automatically."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from functools import partial

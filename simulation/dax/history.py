@@ -3,8 +3,6 @@
 Every write of an item stores a unique value. The empty string means that the item does not exist.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import dataclass
 from itertools import accumulate

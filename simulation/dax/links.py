@@ -3,8 +3,6 @@
 Invariant: they guarantee no more than dax.cache.links.Link does. Messages arrive in order, or the link closes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict, deque
 from collections.abc import Callable

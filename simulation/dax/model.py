@@ -4,8 +4,6 @@ Invariant: each request takes effect atomically or not at all. A write with an u
 after it returned an error, even if its process has died.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The simulated cache nodes: the real CacheNode, data operations and attribute lists in processes that can fail."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """One run of a cache cluster: requests under faults, recovery, the checks of the history, and the scenarios."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -4,8 +4,6 @@ Every scenario needs all nodes to be caching, and scenarios that replace the lea
 Violation if it fails.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from contextlib import suppress

@@ -4,8 +4,6 @@ Each cache node runs a real router core. Like a worker, it has the network and t
 In some seeds the table is a global table, and writes in another region bypass DAX.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Runs the `backups` workload (account transfers, backups and restores) on the table that has every feature."""
 
-from __future__ import annotations
-
 from runtime.json_type import Json
 from simulation.regions.region import TABLE
 from simulation.workloads.backups import Backups

@@ -4,8 +4,6 @@ Transactions, restores and conflicting writes in both regions reuse the workload
 features come from testbed.histories.features, which chaos runs use too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Coroutine, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Aims faults at rare events. When the seed's event occurs, a fault hits that node or a peer within three turns."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Mapping
 from typing import Any

@@ -4,8 +4,6 @@ The two nodes bootstrap a second cluster, whose entries have the same terms and 
 cluster has its own simulation.safety.checks, and simulation.network.peers reports any message between the two clusters.
 """
 
-from __future__ import annotations
-
 import random
 
 from node.membership.founding import stored_directories

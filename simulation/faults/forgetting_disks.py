@@ -4,8 +4,6 @@ Invariant: unless the seed allows data loss (`Knobs.may_lose`), every group stay
 keeps all committed entries. Such a run must pass the same checks as a run with reliable disks.
 """
 
-from __future__ import annotations
-
 import random
 
 from simulation.cluster.assembly import Cluster

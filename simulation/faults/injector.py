@@ -3,8 +3,6 @@
 Every fault except the loss of a machine ends automatically or with `stop`. No fault reorders the messages of a stream.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from simulation.base.knobs import ROUTERS, ZONES, Fault

@@ -3,8 +3,6 @@
 Invariant: after the faults, every table becomes encrypted within a bounded time.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

@@ -4,8 +4,6 @@ Invariant: replication only guarantees to survive one lost disk at a time. Unles
 therefore lost until every other machine is durably rebuilt and every group has all its replicas.
 """
 
-from __future__ import annotations
-
 import random
 
 from simulation.base.knobs import Fault, Knobs

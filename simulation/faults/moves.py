@@ -4,8 +4,6 @@ The operator sends the same requests as `trizone partition move`, follows redire
 requests only placements whose replicas are in different zones.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random

@@ -5,8 +5,6 @@ result. A machine is lost only if every group can survive the loss, and a foundi
 one, so the cluster can always return to three replicas of every partition.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

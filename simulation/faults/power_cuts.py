@@ -4,8 +4,6 @@ In POWER_CUT, the nodes run with `durability: os`, so a new boot id reveals the 
 syncs and roll back the file SYNCED too, so only the replicas can notice the loss, by comparing their logs.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Mapping
 from functools import partial

@@ -4,8 +4,6 @@ Invariant: a request always names its split point, so a retry never plans a seco
 children than `Knobs.splits`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

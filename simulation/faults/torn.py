@@ -4,8 +4,6 @@ It strikes only while a partition has voted yes and has not yet committed or abo
 leaders that take over the transaction.
 """
 
-from __future__ import annotations
-
 import random
 
 from simulation.base.world import World

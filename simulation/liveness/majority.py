@@ -3,8 +3,6 @@
 This finds bugs that a restart or a full heal would hide. TigerBeetle's simulator has the same phase.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from collections import defaultdict

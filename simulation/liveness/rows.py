@@ -6,8 +6,6 @@ several faults at once (docs/chaos/operating_under_fault.md).
 tests/simulation/test_simulation_job_progress.py fails if a task or job kind is neither listed here nor exempted.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Hashable, Iterator
 from copy import copy

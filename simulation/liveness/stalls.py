@@ -3,8 +3,6 @@
 Invariant: only an unbroken series of healthy samples counts against a job's time limit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Hashable, Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple

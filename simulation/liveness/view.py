@@ -1,7 +1,5 @@
 """A read-only view of a cluster at the time of one sample: its leaders, stored jobs and healthy parts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from functools import cached_property
 from itertools import combinations, permutations, product, starmap

@@ -3,8 +3,6 @@
 Invariant: it changes nothing in the cluster, and draws no random numbers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

@@ -3,8 +3,6 @@
 A run without filters also rewrites its table in the manual. The exit status is 1 if any run failed.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from pathlib import Path

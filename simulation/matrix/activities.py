@@ -4,8 +4,6 @@ Most activities are the workloads of ordinary runs. Timers have the product's de
 postpone the start of a job. Size limits are small, so that a few items take many steps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Any, ClassVar

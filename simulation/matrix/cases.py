@@ -3,8 +3,6 @@
 Invariant: the faults of a case leave every group a majority that can communicate, and one healthy router.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from functools import cache

@@ -5,8 +5,6 @@ TAKEOVERS_MAX takeovers, and each healthy node completes a write at least every 
 node has failed. From _SETTLE_S after the fault, GAP_S_MAX applies in every run. The database is the model.
 """
 
-from __future__ import annotations
-
 import math
 from contextlib import closing
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The faults of the matrix, and the possible victims of each. No fault is ever healed."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from itertools import combinations, permutations, product

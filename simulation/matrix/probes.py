@@ -1,7 +1,5 @@
 """Sends requests to every partition during a run of the matrix, and measures interruptions and latencies."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from itertools import count

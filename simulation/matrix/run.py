@@ -4,8 +4,6 @@ Invariants: the activity ends, or the status says what it waits for. Requests, i
 the limits of the case (simulation.matrix.cases). The checks of ordinary runs apply too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Sequence
 from contextlib import closing
 from dataclasses import replace

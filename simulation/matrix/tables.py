@@ -1,7 +1,5 @@
 """The Markdown tables with the results of the matrix and of the pairs. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

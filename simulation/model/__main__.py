@@ -3,8 +3,6 @@
 Called by `make model`. Exit status: 0 all properties hold, 1 a violation or an incomplete search, 2 wrong arguments.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import sys

@@ -1,7 +1,5 @@
 """Writes a model replica to an in-memory store, so that the production code can be run on it."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Generates all steps from a state: those of its groups, and external events (moves, lease expiry, failures)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cache
 from itertools import product

@@ -1,7 +1,5 @@
 """The model's safety properties, and the predicates for states that serve and states that must recover."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any
 

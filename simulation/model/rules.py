@@ -3,8 +3,6 @@
 Where that code expects a running node, it gets a stub with only the attributes that it reads.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Visits every state of the model breadth first, and then searches the stored graph backward for stuck states."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from itertools import pairwise

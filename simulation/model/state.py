@@ -1,7 +1,5 @@
 """The state of the model: four nodes, a partition and its child. Everything is immutable and cheap to hash."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import cache
 from typing import NamedTuple

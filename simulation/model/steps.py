@@ -3,8 +3,6 @@
 Each step is atomic, and no message is in flight between two steps. A delayed message is a step that is taken later.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import cache
 from itertools import combinations

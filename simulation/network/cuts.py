@@ -1,7 +1,5 @@
 """Counts the overlapping cuts of each link, for the Raft network and the gRPC channels alike."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 

@@ -5,8 +5,6 @@ ends notice a break at different times, and only a prefix of the messages in fli
 the same bytes as in the real transport.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable

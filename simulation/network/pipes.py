@@ -6,8 +6,6 @@ the messages in flight arrives. A network cut blocks one direction, and is notic
 Every message is serialized.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable

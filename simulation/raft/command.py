@@ -3,8 +3,6 @@
 The exit status is 0 if the scenario ran to its end, 1 if a step failed, and 2 if it was refused before it ran.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterable

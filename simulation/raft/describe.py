@@ -1,7 +1,5 @@
 """The text of the messages and logs in the trace of a Raft scenario. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from replication.log.journal import MEMBERSHIP

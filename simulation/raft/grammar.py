@@ -1,7 +1,5 @@
 """The commands of a Raft scenario, and the errors for a line that is not one of them. Pure."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import fields
 

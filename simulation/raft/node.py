@@ -1,7 +1,5 @@
 """A node of a Raft scenario: one real replica over a store in memory."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Runs the commands of a parsed Raft scenario on real replicas, in virtual time, and checks Raft's safety."""
 
-from __future__ import annotations
-
 from collections import deque
 from itertools import permutations
 

@@ -1,7 +1,5 @@
 """Parses a Raft scenario, and finds every kind of mistake that does not depend on what Raft does. Pure."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, replace
 from itertools import takewhile

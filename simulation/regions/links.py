@@ -3,8 +3,6 @@
 Invariants: a request arrives at most once, in any order and with any delay. A refused request never arrives.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import Counter, defaultdict

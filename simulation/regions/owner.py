@@ -1,7 +1,5 @@
 """A simulated user who adds and removes replicas during writes, and polls DescribeTable for their states."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Mapping

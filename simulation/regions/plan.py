@@ -1,7 +1,5 @@
 """Chooses the random settings of a multi-region run and its global table from the seed. Pure."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """One region: a simulated cluster with its workers and faults, in a World that it shares with the other regions."""
 
-from __future__ import annotations
-
 import random
 
 from simulation.base.index_rows import schema_of

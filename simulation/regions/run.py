@@ -4,8 +4,6 @@ Invariant: after the faults, every requested change finishes within a bounded ti
 contents are consistent with the responses that clients received.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Iterator
 from typing import Any

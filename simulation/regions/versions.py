@@ -4,8 +4,6 @@ simulation.safety.checks reports every state change to this module. Invariant: i
 shipping, copying or merging.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ Invariant: at any moment, all regions write the same few keys. They then move on
 old ones, so that a later write does not overwrite the evidence of a bug.
 """
 
-from __future__ import annotations
-
 import random
 import string
 from typing import Any

@@ -4,8 +4,6 @@ The checks never modify a node, and their records survive crashes, as Raft's gua
 of Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm" (2014), figure 3.
 """
 
-from __future__ import annotations
-
 import bisect
 import itertools
 import re

@@ -1,7 +1,5 @@
 """Reads the logs on a copy of a node's disk, whether or not the node is running."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from node.encryption.keys import StoreKeys

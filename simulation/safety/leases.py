@@ -3,8 +3,6 @@
 Every lease is checked, even if no read relies on it.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from typing import NamedTuple

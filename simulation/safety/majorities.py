@@ -5,8 +5,6 @@ voter whose disk was lost or rolled back still counts towards the majority for t
 simulation.safety.checks calls these methods, which raise Violation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 

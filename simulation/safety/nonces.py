@@ -1,7 +1,5 @@
 """Checks that no process ever reuses a nonce with the same key, even after a crash."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial

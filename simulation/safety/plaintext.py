@@ -6,8 +6,6 @@ purge: a log entry written before the cluster had a root key may hold plaintext,
 created no table. The checks share no code with the encryption.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from collections.abc import Callable, Mapping

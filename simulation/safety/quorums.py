@@ -1,7 +1,5 @@
 """The checks' own definition of a quorum. It shares no code with the product's, so that a wrong rule there is found."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from replication.membership import Membership

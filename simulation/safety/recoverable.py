@@ -3,8 +3,6 @@
 It shares no code with the recovery itself. A node that is not in `disks` is permanently lost.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from replication.log.group_records import read_known_membership

@@ -1,7 +1,5 @@
 """Opens a second set of replicas from a copy of a node's disk, and compares it with the running ones."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from node.machine.state import PartitionState

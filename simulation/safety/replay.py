@@ -3,8 +3,6 @@
 The production code that applies, records and restores writes is deliberately not used here.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import NamedTuple
 

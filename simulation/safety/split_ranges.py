@@ -4,8 +4,6 @@ simulation.safety.checks reports every entry and leader to this module. Invarian
 the Split entries alone.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 

@@ -1,7 +1,5 @@
 """Checksums of replicas whose rows may be stored under a prefix that they share with other partitions."""
 
-from __future__ import annotations
-
 from functools import reduce
 from operator import xor
 

@@ -6,8 +6,6 @@
 - No transaction stays open while all its partitions are reachable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 

@@ -3,8 +3,6 @@
 The records survive crashes.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections import defaultdict

@@ -3,8 +3,6 @@
 Time, turns, syncs and messages happen only when the test triggers them.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 

@@ -6,8 +6,6 @@ an even seed. At the end, all routers die. The leaders must then finish every op
 clients saw must be serializable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -4,8 +4,6 @@ They guarantee no more than Raft and the streams do. An entry commits in order o
 arrive late or twice, and a response may be lost.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from collections import deque

@@ -3,8 +3,6 @@
 It uses the same machines, network and checks as a seeded run.
 """
 
-from __future__ import annotations
-
 from replication.group import ReplicationSettings
 from simulation.base.knobs import Knobs
 from simulation.base.table import GROUPS, NODES, simulated_catalog

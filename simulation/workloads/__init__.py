@@ -1,7 +1,5 @@
 """The client workloads of simulation runs, one per module. See OVERVIEW.md."""
 
-from __future__ import annotations
-
 from simulation.base.knobs import Load
 from simulation.workloads.backups import Backups
 from simulation.workloads.bank import Bank

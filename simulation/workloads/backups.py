@@ -5,8 +5,6 @@ its accounts have the correct total. A backup contains every write that was ackn
 accepted backup or restore finishes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable

@@ -4,8 +4,6 @@ Invariant: every read of an item, strong or eventual, shows the same total and n
 transfers are visible to later strong reads.
 """
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

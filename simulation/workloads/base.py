@@ -4,8 +4,6 @@ A run calls `setup` before the first fault, `step` repeatedly during the faults,
 cluster is quiescent. Invariant: a workload sends DynamoDB requests to routers. Only its checks may inspect the nodes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Iterable

@@ -4,8 +4,6 @@ Invariant: an acknowledged increment is counted once, one with an unknown outcom
 Of several conditional increments from the same value, at most one succeeds.
 """
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -4,8 +4,6 @@ The real worker runs the real stream consumer, with its lease, lanes, retries an
 simulated: it takes time, and sometimes fails.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

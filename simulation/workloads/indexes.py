@@ -4,8 +4,6 @@ Invariant: the rows of an index are determined by the items and the index defini
 When an index is reported as backfilled, it may lack only rows whose writes are still in flight to it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from typing import Any

@@ -4,8 +4,6 @@ The reset deletes the data that the other checks examine, so this phase comes af
 its workload cannot run in seeds whose clocks jump.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

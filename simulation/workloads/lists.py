@@ -4,8 +4,6 @@ Invariant: an acknowledged element is in the list once, one with an unknown outc
 never. A strong read contains every element whose append was acknowledged before the read began.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Writes and reads a few items while only a majority of each group is healed (simulation.liveness.majority)."""
 
-from __future__ import annotations
-
 from simulation.base.knobs import ROUTERS
 from simulation.workloads.base import Workload, concurrently
 

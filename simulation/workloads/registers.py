@@ -4,8 +4,6 @@ The table has a sort key, and registers with the same partition key form one ite
 every key is linearizable, and an eventual read returns only a value that had been written by then.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from typing import Any

@@ -1,7 +1,5 @@
 """Runs the workloads of one cluster through their phases, in any kind of run that has routers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Iterator
 from typing import Any

@@ -5,8 +5,6 @@ writes, with a random view type. Invariant: a consumer gets every change once an
 except for records that were really trimmed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

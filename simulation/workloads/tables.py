@@ -4,8 +4,6 @@ Invariants: a strong read never returns an item of a deleted table. Every router
 its acknowledged writes are present. No data of a deleted table remains on any disk.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Invariants: a throttled write has no effect, and a table never admits more units
 are taken from the ConsumedCapacity of responses, so the check shares no code with the buckets.
 """
 
-from __future__ import annotations
-
 import random
 from bisect import bisect_left
 from collections import Counter

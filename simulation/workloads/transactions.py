@@ -5,8 +5,6 @@ key. Invariants: all responses have a serial order that agrees with real time (t
 takes effect once, however often and through whichever router it is sent. The indexes match the items.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable
 from typing import Any, NamedTuple

@@ -4,8 +4,6 @@ Invariant: every TransactGetItems, including the final one, shows the same total
 acknowledged transfer happened once, one with an unknown outcome at most once, and a refused one never.
 """
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

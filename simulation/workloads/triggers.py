@@ -3,8 +3,6 @@
 The clients and checks come from testbed.histories.features, and run on a single-region table.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Mapping

@@ -6,8 +6,6 @@ once every replica has synced their entries, and no item at all once the cluster
 equals a scan of its range.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from array import array

@@ -1,7 +1,5 @@
 """Ordinary boto3 clients for tests. By default they use dummy credentials and short timeouts, and do not retry."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -4,8 +4,6 @@ Invariants: the cluster's processes die with this process, so a killed test run 
 still running after `close` has stopped the cluster is an error.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

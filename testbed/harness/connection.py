@@ -4,8 +4,6 @@ Invariant: a failure always shows whether the request was sent. `Unsent` means t
 `Lost` means that its outcome is unknown.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from ssl import SSLContext

@@ -1,7 +1,5 @@
 """A DAX client on a plain socket, for requests that AWS's clients never send. It shares no code with dax/."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from hashlib import sha256

@@ -1,7 +1,5 @@
 """One fork server for all the clusters of this process, so that the servers' code is imported only once."""
 
-from __future__ import annotations
-
 import atexit
 import os
 from functools import cache

@@ -3,8 +3,6 @@
 Invariant: it never retries or corrects anything, so the caller sees exactly what the server sent.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """Measures how busy the machine is while a chaos run or a load test is in progress, on a thread of its own."""
 
-from __future__ import annotations
-
 import threading
 import time
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Derives leader changes and faults from polls of a cluster, however they were caused. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """One real cluster per region, connected in the same way as by `trizone up --regions`."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager

@@ -3,8 +3,6 @@
 It has its own thread, because a router responds slowly while a leader is missing, which must not delay other polls.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from contextlib import closing, suppress

@@ -3,8 +3,6 @@
 Invariant: no port is fixed, so any number of test clusters can run alongside each other and the user's own cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Literal

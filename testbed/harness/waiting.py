@@ -3,8 +3,6 @@
 Invariant: every wait has a timeout, and its error states what was being waited for.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

@@ -13,8 +13,6 @@ Invariant: the greedy choice is always safe, so no backtracking is needed:
   now follows it and discards its value. The blocks after its old position find an empty register, which is never worse.
 """
 
-from __future__ import annotations
-
 import bisect
 import math
 from collections.abc import Sequence

@@ -8,8 +8,6 @@ in testbed.histories.search, a call takes effect once, between its invocation an
 effect at any time after its invocation, or never.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Sequence

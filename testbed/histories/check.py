@@ -4,8 +4,6 @@ Invariant: the actions on a key and the history's header determine its checker. 
 never silently skipped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 

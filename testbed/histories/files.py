@@ -7,8 +7,6 @@ Invariants: every line is validated on reading, and a damaged file is rejected w
 end marker, as left by an interrupted run, is loaded but marked incomplete.
 """
 
-from __future__ import annotations
-
 import gzip
 import io
 import math

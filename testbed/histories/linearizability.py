@@ -9,8 +9,6 @@ Invariant: a call takes effect once, between its invocation and its return. An o
 its invocation, or never.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from testbed.histories import blocks, chains, search, stages

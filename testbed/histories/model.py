@@ -1,7 +1,5 @@
 """The sequential specification of each action: how a single copy of the data would respond."""
 
-from __future__ import annotations
-
 from testbed.histories.records import Action, Call, elements_of
 
 

@@ -1,7 +1,5 @@
 """Nearest-rank percentiles. The result is always one of the input values."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

@@ -4,8 +4,6 @@ The clients of simulated and real clusters write the same records. Invariants: a
 marked `failed`, and had no effect. A call with an unknown outcome stays open forever.
 """
 
-from __future__ import annotations
-
 import enum
 import math
 from collections.abc import Iterable, Mapping

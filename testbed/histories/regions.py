@@ -4,8 +4,6 @@ All regions must converge. A value that a region has replaced must never reappea
 anywhere. These rules do not need synchronized clocks, because a write supersedes everything that its region had before.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """The result of checking the calls on one key."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

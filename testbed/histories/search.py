@@ -8,8 +8,6 @@ Invariant: a call takes effect once, between its invocation and its return. An o
 its invocation, or never.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ returned. One version is newer than another if its write was invoked after the o
 count as stale.
 """
 
-from __future__ import annotations
-
 import bisect
 import math
 from collections.abc import Iterable, Sequence

@@ -4,8 +4,6 @@ A strongly consistent read must contain every element that was acknowledged, or 
 began. It may contain elements whose insertion has an unknown outcome, and must contain no others.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass

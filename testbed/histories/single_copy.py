@@ -5,8 +5,6 @@ invocation and its return, so the history is linearizable by construction. Some 
 those took effect.
 """
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass
 

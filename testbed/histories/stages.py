@@ -5,8 +5,6 @@ order of the stages is therefore fixed, and the only choice is which additions w
 invariant of testbed.histories.search applies.
 """
 
-from __future__ import annotations
-
 import bisect
 import heapq
 import itertools

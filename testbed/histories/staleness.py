@@ -4,8 +4,6 @@ Invariant: every figure is a lower bound that the history proves. Writes that ma
 not make it stale.
 """
 
-from __future__ import annotations
-
 import bisect
 import itertools
 from collections import Counter

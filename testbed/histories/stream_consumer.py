@@ -4,8 +4,6 @@ Invariant: it corrects nothing. Duplicate and late records are kept as received,
 detect them. It occasionally discards its iterator and resumes from its checkpoint, as it would after a restart.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field

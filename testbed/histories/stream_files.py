@@ -4,8 +4,6 @@ A file is a sequence of JSON documents, each on one line or indented. Invariant:
 not a record is rejected with its line number.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Iterator

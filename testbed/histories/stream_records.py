@@ -4,8 +4,6 @@ Invariant: equal items have equal texts, regardless of the order of their attrib
 printable ASCII.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ Simulated and chaos runs pass in the connection, the clock and randomness. Invar
 writes, no two writes produce the same item, so a stream record identifies its write.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple

@@ -5,8 +5,6 @@ breaks this chain. A chain cannot reveal losses at its ends, or changes that can
 when the writes and the table's contents are known.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence

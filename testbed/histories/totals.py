@@ -4,8 +4,6 @@ Every read is checked, not only the last. A counter's lower bound is the number 
 read began, and its upper bound is the number invoked before the read ended.
 """
 
-from __future__ import annotations
-
 import bisect
 from collections.abc import Sequence
 

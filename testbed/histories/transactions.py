@@ -10,8 +10,6 @@ a read never waits, so it may precede a transaction that is still being applied.
 applies only among the calls on the same key.
 """
 
-from __future__ import annotations
-
 import bisect
 import itertools
 import math

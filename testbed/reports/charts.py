@@ -3,8 +3,6 @@
 Invariants: rows that cover the same period share one time axis. Names are escaped, because plotly interprets tags.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from html import escape

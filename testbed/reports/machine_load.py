@@ -3,8 +3,6 @@
 Measured by testbed.harness.machine_watch, and saved in the results of chaos runs and load tests.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from pydantic import computed_field

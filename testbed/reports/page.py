@@ -3,8 +3,6 @@
 Invariants: text from a result is always escaped, and embedded data cannot close the script element that contains it.
 """
 
-from __future__ import annotations
-
 import importlib.resources
 import json
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 Invariant: a file of another version or kind is rejected instead of being misread.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Protocol
 

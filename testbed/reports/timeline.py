@@ -1,7 +1,5 @@
 """The timeline of chaos and load reports: rows of measurements, marked with faults, leaders and elections. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Loading the access file."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """A recorded policy also includes the permissions that only AWS requires."""
 
-from __future__ import annotations
-
 import pytest
 
 from access.aws_only import with_aws_only_needs

@@ -1,7 +1,5 @@
 """Parsing of policies, and their evaluation for a required permission (`Need`)."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from typing import Any

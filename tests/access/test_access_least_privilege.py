@@ -1,7 +1,5 @@
 """Generating a policy from recorded needs, and comparing a policy with them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """`trizone policy record` with a real program, on a secure cluster and on an open one."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """`trizone policy test`, which needs only files."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -4,8 +4,6 @@ The simulator is npm's @cloud-copilot/iam-simulate, which `make test-slow` insta
 The generator avoids the cases in which the two are known to differ. test_access_evaluation.py pins each of them.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import shutil

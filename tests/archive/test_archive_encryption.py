@@ -1,7 +1,5 @@
 """Encrypted objects reveal no plaintext. Any modification is reported as damage, but a missing key is not."""
 
-from __future__ import annotations
-
 import zlib
 from dataclasses import replace
 from pathlib import Path

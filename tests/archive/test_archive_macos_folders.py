@@ -1,7 +1,5 @@
 """FolderStore on macOS: Finder's metadata files, and disks that ignore case."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Runs, chains and manifests: a replay restores the table as of any time, and damage never yields wrong data."""
 
-from __future__ import annotations
-
 import random
 from contextlib import suppress
 from pathlib import Path

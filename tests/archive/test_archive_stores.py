@@ -1,7 +1,5 @@
 """Object stores: the contract that FolderStore and S3Store share, their failures, and their settings."""
 
-from __future__ import annotations
-
 import os
 import random
 import socket

@@ -1,7 +1,5 @@
 """`python -m benchmarks` finds its subcommands, and the make targets call them."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The `membership` benchmark runs, and computes its ratios correctly."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The `page` subcommand turns reports into tables, and the README shows the same figures as the performance page."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The `paired` benchmark: its ratios, its signed requests, its settings and an invalid base."""
 
-from __future__ import annotations
-
 import pytest
 
 from access.signing import Credentials, sign

@@ -1,7 +1,5 @@
 """The pure parts of the benchmarks (requests, percentiles, wrk's output), and the example program's data set."""
 
-from __future__ import annotations
-
 import csv
 import json
 from datetime import datetime

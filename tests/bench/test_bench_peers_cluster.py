@@ -1,7 +1,5 @@
 """The `peers` benchmark with real processes: its measurements, missing or failing peers, and its cleanup."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

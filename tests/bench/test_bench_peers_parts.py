@@ -1,7 +1,5 @@
 """The pure parts of the `peers` benchmark: medians and ratios, invalid results, goals and pinned packages."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The built-in generator's schedule, in closed loops and at a fixed rate, and the requests that it sends."""
 
-from __future__ import annotations
-
 import base64
 import json
 

@@ -1,7 +1,5 @@
 """The measuring code of the `sdk`, `reads` and `dax` benchmarks, on the clusters that tests share."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 

@@ -1,7 +1,5 @@
 """Short runs of benchmarks that start their own clusters. The parts that take minutes are not tested."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

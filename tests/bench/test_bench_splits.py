@@ -1,7 +1,5 @@
 """The `splits` benchmark runs, and takes the slowest probe of each split as its pause."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The `sustained` benchmark runs, and its generator sends the right requests to Trizone and to a gRPC server."""
 
-from __future__ import annotations
-
 import json
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,7 +1,5 @@
 """The `testing` benchmark measures a suite against Trizone, and reports medians with the right ratios."""
 
-from __future__ import annotations
-
 import sysconfig
 from pathlib import Path
 

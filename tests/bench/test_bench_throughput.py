@@ -1,7 +1,5 @@
 """The `throughput` benchmark and the example program run against a real cluster, and clean up afterwards."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The shared token buckets and the routers' accounts in virtual time, compared with a slow exact model."""
 
-from __future__ import annotations
-
 import heapq
 import random
 from collections import Counter

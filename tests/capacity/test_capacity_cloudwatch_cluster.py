@@ -1,7 +1,5 @@
 """CloudWatch and contributor insights through boto3, in both protocols, on real clusters."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """CloudWatch's metrics, periods, reports and request checks, computed from given minutes."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from pathlib import Path

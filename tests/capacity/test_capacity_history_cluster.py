@@ -1,7 +1,5 @@
 """The capacity history in a real cluster: durability, pruning, encryption, and no writes while idle."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import secrets

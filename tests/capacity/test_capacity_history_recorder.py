@@ -1,7 +1,5 @@
 """When the recorder saves, retries and goes idle, in virtual time and with a fake of the hidden table."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Hot keys are found within a few percent, and neither memory nor stored items grow without bound."""
 
-from __future__ import annotations
-
 import random
 import tracemalloc
 from collections import Counter

@@ -1,7 +1,5 @@
 """`trizone keys` on real clusters: known shares, several routers, failures, policies and encryption."""
 
-from __future__ import annotations
-
 import json
 import random
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The diagnosis of `trizone keys`: estimated throttling against an exact model, the summary and the time series."""
 
-from __future__ import annotations
-
 import hashlib
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """The Prometheus metrics of consumption, capacity and throttling."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from contextlib import suppress

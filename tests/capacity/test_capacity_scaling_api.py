@@ -1,7 +1,5 @@
 """Application Auto Scaling with boto3, on a secure cluster with two routers and short periods."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial

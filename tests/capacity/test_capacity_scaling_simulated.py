@@ -1,7 +1,5 @@
 """Auto scaling by two routers of a simulated cluster, on virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine, Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The decisions of target tracking, and the table changes that carry them out."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

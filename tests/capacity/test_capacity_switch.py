@@ -1,7 +1,5 @@
 """The throttling switches in the catalog, the arguments of `trizone throttle`, and the pace of backfills."""
 
-from __future__ import annotations
-
 from itertools import product
 from typing import Any
 

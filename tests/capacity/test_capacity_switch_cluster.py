@@ -1,7 +1,5 @@
 """Throttling switches in real clusters, together with the commands and seeds that they affect."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Throttling and counting of every kind of request, through two routers of a real cluster."""
 
-from __future__ import annotations
-
 import uuid
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """The application's requests: what the balancer records, which are retries, and which may apply a write twice."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import json

@@ -1,7 +1,5 @@
 """The check of restored banks, and the fault that makes the archive unavailable."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

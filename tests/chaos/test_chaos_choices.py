@@ -1,7 +1,5 @@
 """The options that choose a run's cluster and traffic."""
 
-from __future__ import annotations
-
 import shlex
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Container exits: expected ones are ignored, and each unexpected one is reported once."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections import Counter

@@ -1,7 +1,5 @@
 """The fault that disconnects an AZ's containers, and the targets that do not support it."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 from types import SimpleNamespace

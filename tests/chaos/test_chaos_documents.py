@@ -1,7 +1,5 @@
 """The documentation of chaos runs matches the code: scenario names, faults, victims and examples."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

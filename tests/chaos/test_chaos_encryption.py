@@ -1,7 +1,5 @@
 """Chaos runs with encryption: a shortened key-changes scenario, and locating keys whose hash is secret."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A shortened run of the scenario in which one table has every feature, with a split added."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

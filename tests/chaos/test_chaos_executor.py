@@ -1,7 +1,5 @@
 """The executor heals every fault that it injected, however the run ends."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from types import SimpleNamespace

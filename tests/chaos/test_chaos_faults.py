@@ -1,7 +1,5 @@
 """What each fault does to the cluster, and that healing undoes exactly that."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from pathlib import Path

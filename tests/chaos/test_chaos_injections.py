@@ -1,7 +1,5 @@
 """A fault fails if it would have no effect, and heals every victim that it can reach."""
 
-from __future__ import annotations
-
 import os
 import random
 from pathlib import Path

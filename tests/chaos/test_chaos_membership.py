@@ -1,7 +1,5 @@
 """Scenarios that change the nodes: their validation, their steps, and the moves that they record."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from types import SimpleNamespace

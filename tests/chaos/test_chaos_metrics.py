@@ -1,7 +1,5 @@
 """Gaps between successful requests, and how expectations are evaluated against the measurements."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections import Counter

@@ -1,7 +1,5 @@
 """When a replica counts as caught up, while writes continue."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Scenarios with several regions: validation, replication lag, checks, and a short run that loses a region."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

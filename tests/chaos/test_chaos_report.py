@@ -1,7 +1,5 @@
 """The HTML report of a chaos run: its content, its charts, and its escaping of hostile text."""
 
-from __future__ import annotations
-
 import importlib.resources
 import itertools
 import json

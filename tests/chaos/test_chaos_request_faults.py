@@ -1,7 +1,5 @@
 """A run on real processes whose scenario has faults for single requests."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Complete runs on real processes that pass, miss an expectation, or are interrupted."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

@@ -1,7 +1,5 @@
 """Scenario files: loading, defaults, and errors that name their line."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Splits in chaos runs: scenario validation, the split log, and throttling before and after a split."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """`trizone chaos run` with an application, with a load test, and on a cluster that is already running."""
 
-from __future__ import annotations
-
 import json
 import signal
 import socket

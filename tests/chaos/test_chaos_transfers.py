@@ -1,7 +1,5 @@
 """The checks of the transfers workload detect lost or duplicated transfers, and locks that are held too long."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

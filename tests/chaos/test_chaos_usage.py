@@ -1,7 +1,5 @@
 """`trizone chaos` reports incorrect usage before anything runs, with exit code 2 and no traceback."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

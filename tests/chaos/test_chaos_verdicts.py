@@ -1,7 +1,5 @@
 """The checks of a chaos run detect the violations that they are meant to."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

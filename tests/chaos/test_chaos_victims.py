@@ -1,7 +1,5 @@
 """Victim expressions: their grammar, the processes that they select, and selection by seed."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

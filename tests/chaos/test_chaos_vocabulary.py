@@ -1,7 +1,5 @@
 """A fault has the same name, parameters and effect in every interface."""
 
-from __future__ import annotations
-
 import json
 import random
 import re

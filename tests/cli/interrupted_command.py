@@ -1,7 +1,5 @@
 """Raises SIGINT at an exact place, for test_cli_interrupts. Usage: PLACE [TRIZONE ARGUMENTS]."""
 
-from __future__ import annotations
-
 import signal
 import socket
 import sys

@@ -1,7 +1,5 @@
 """`trizone backup` and its schedules on a real cluster, including a missing or damaged archive."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """`trizone certs`, and the rules by which certificates are issued and renewed."""
 
-from __future__ import annotations
-
 import errno
 import json
 import shutil

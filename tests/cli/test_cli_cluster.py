@@ -1,7 +1,5 @@
 """`trizone up`, `kill`, `stop`, `start` and `down` on a real cluster. No process may be left behind."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

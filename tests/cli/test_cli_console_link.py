@@ -1,7 +1,5 @@
 """When the link to the console carries the fault token."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

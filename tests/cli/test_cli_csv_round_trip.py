@@ -1,7 +1,5 @@
 """A CSV file from `trizone export` is read back as the same items, and files from elsewhere are read literally."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

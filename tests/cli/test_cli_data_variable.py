@@ -1,7 +1,5 @@
 """TRIZONE_DATA selects the data directory unless the command line does."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

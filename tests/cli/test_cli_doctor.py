@@ -1,7 +1,5 @@
 """`trizone doctor`: the level and text of each check, and its report on a data directory."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The commands on a real cluster with encrypted tables, both while it runs and after it has stopped."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Callable

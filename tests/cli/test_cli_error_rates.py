@@ -1,7 +1,5 @@
 """Error rates that are set when a cluster starts."""
 
-from __future__ import annotations
-
 import subprocess
 from contextlib import closing
 from pathlib import Path

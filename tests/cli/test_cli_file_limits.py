@@ -1,7 +1,5 @@
 """Every command refuses a file beyond the limit for its kind without parsing it."""
 
-from __future__ import annotations
-
 import gzip
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Every `trizone` command has help with a valid example, --json and completion. Commands are found automatically."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

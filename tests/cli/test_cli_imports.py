@@ -1,7 +1,5 @@
 """Commands start quickly because they import only what they need."""
 
-from __future__ import annotations
-
 import gc
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """`trizone init` and `trizone health`, the commands that containers use."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer

@@ -1,7 +1,5 @@
 """`trizone inspect` on the data of a real cluster: it reads everything, changes nothing and reports damage."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

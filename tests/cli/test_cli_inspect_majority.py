@@ -1,7 +1,5 @@
 """Which replica a comparison blames, and that it never reports agreement for rows that it has not compared."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 import pytest

@@ -1,7 +1,5 @@
 """The parts of `trizone inspect` that need no cluster: its command line, log descriptions, and reading past damage."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator
 from itertools import islice

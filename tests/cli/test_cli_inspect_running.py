@@ -1,7 +1,5 @@
 """`trizone inspect compare` on a running cluster under load."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Ctrl-C at any moment, even during imports, ends a command with status 130 and no output."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -1,7 +1,5 @@
 """`trizone up --regions` with two real regions: ports, the loss of a region, and a restart."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """A new cluster restores the point-in-time recovery data that a lost cluster has left in the archive."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import shutil

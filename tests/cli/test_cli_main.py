@@ -1,7 +1,5 @@
 """The command line: exit codes, error messages with hints, and no tracebacks."""
 
-from __future__ import annotations
-
 import errno
 import io
 import json

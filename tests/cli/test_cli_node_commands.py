@@ -1,7 +1,5 @@
 """`trizone node`, run from a joined node's own directory against scripted nodes."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Iterator

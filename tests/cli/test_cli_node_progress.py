@@ -1,7 +1,5 @@
 """The progress that `trizone node` shows while replicas move, and when it stops waiting."""
 
-from __future__ import annotations
-
 import itertools
 from dataclasses import replace
 from pathlib import Path

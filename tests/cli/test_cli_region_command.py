@@ -1,7 +1,5 @@
 """`trizone region` on two real clusters: a paused link, replication lag and a lost region."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """An option that selects targets accumulates when it is repeated. For any other, the last value wins."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """`trizone up --secure` as an operator uses it, and a search of all its output for secrets."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import ssl

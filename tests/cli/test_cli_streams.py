@@ -1,7 +1,5 @@
 """`trizone stream` on a real cluster, and the warnings of `trizone status` about a full stream history."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

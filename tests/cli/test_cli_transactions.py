@@ -1,7 +1,5 @@
 """`trizone transactions`: its tables, and a node whose version does not support the request."""
 
-from __future__ import annotations
-
 import io
 from concurrent import futures
 from contextlib import closing

@@ -1,7 +1,5 @@
 """`trizone import` and `trizone export` on a real cluster."""
 
-from __future__ import annotations
-
 import csv
 import gzip
 import json

@@ -1,7 +1,5 @@
 """The service that the third-party clients connect to: `--endpoint URL`, or a cluster that the tests start."""
 
-from __future__ import annotations
-
 import os
 import uuid
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The AWS CLI creates a table, uses it and deletes it."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """boto3's resource interface creates a table with indexes, uses it and deletes it."""
 
-from __future__ import annotations
-
 from decimal import Decimal
 from typing import Any
 

@@ -3,8 +3,6 @@
 tests/dax/test_dax_cluster_failures.py runs the same client over daxs://.
 """
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Callable

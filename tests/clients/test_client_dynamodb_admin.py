@@ -4,8 +4,6 @@ The test requests its pages to list tables and to write, find, open and delete a
 left out: it sends numbers as strings, which both DynamoDB and Trizone reject.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import urllib.error

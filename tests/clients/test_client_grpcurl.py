@@ -1,7 +1,5 @@
 """grpcurl, without a proto file, runs the commands of docs/reference/grpc.md."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

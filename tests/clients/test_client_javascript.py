@@ -1,7 +1,5 @@
 """Runs javascript/session.mjs with the locked version of the AWS SDK for JavaScript v3."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Callable

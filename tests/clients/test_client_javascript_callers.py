@@ -3,8 +3,6 @@
 tests/npm_plugin runs it under vitest and jest, against a cluster that checks signatures.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

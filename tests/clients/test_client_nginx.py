@@ -1,7 +1,5 @@
 """The SDK and boto3 behind nginx, with the configuration of docs/operations/security.md."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import shutil

@@ -3,8 +3,6 @@
 The cluster is secure, and the provider assumes a role.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import socket

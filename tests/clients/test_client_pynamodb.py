@@ -1,7 +1,5 @@
 """PynamoDB creates the table of a model with indexes, uses it and deletes it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """On a secure cluster: the errors that AWS clients report, Trizone's own SDK, and the load tester."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """A secure cluster with a chosen account: every kind of process and every service uses that account."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

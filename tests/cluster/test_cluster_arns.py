@@ -1,7 +1,5 @@
 """Every operation that takes an ARN, with the ARNs that a client builds for another AWS partition or account."""
 
-from __future__ import annotations
-
 import uuid
 
 import pytest

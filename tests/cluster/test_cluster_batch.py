@@ -1,7 +1,5 @@
 """Batch operations on partitions that have lost their majority."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

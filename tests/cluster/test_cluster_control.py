@@ -1,7 +1,5 @@
 """Table settings that are changed through one router are visible through every router."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any

@@ -1,7 +1,5 @@
 """A power cut of all nodes, whose disks lose their latest writes."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A node detects and reports a corrupt store, and is rebuilt from its peers without losing data."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Real nodes with encrypted stores: a missing or wrong root key, altered ciphertext, and a node that was down."""
 
-from __future__ import annotations
-
 import base64
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """The one list of active faults on real processes: `status`, `fault list` and the console show and heal every kind."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

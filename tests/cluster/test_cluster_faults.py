@@ -1,7 +1,5 @@
 """Fault injection on real processes: how cut links, a lost AZ and failing disks affect clients, and the recovery."""
 
-from __future__ import annotations
-
 import json
 import signal
 import time

@@ -1,7 +1,5 @@
 """A cluster is reported as healthy if and only if it accepts writes."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The HTTP protocol as a client library sees it: headers, checksums, oversized bodies and malformed input."""
 
-from __future__ import annotations
-
 import json
 import os
 import random

@@ -3,8 +3,6 @@
 Global indexes are fed in order from the partition's log, and each change takes effect once across failovers.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import threading

@@ -4,8 +4,6 @@ Attribute types, update expressions and conditions are tested in tests/conforman
 Expectations: the developer guide and the API reference (PutItem, GetItem, UpdateItem, DeleteItem).
 """
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

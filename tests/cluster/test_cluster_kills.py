@@ -4,8 +4,6 @@ Reads and writes continue while one node is dead or paused. These tests only pri
 tests/replication/test_replication_failover.py bounds elections and leadership transfers in virtual time.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -3,8 +3,6 @@
 Buffers that were sized for a large machine would exceed the limit within seconds.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """A partition moved to another node while clients write: nothing acknowledged is lost, and the old replica is gone."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from urllib.request import urlopen
 

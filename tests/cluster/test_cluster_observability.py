@@ -1,7 +1,5 @@
 """The status, metrics and logs of a running cluster."""
 
-from __future__ import annotations
-
 import json
 import re
 import urllib.request

@@ -3,8 +3,6 @@
 The expectations are responses of the real service, as recorded by public conformance suites.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import count
 from typing import Any

@@ -1,7 +1,5 @@
 """On a secure cluster, a caller who is denied only one table cannot reach its items through any other operation."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

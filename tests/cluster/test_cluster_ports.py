@@ -1,7 +1,5 @@
 """The ports of a cluster: IPv4 and IPv6, clients that use the wrong port, and a router that restarts."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import socket

@@ -4,8 +4,6 @@ If this machine can create network namespaces, the link `office` is on a network
 host. The link `lab` is on the loopback interface.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import ssl

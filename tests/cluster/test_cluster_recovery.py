@@ -4,8 +4,6 @@ With two nodes dead, strong operations fail with InternalServerError or ServiceU
 tests/router/test_router_state.py checks in virtual time that strong operations fail at their deadline.
 """
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import time

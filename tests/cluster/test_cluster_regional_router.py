@@ -1,7 +1,5 @@
 """The cluster of `make up`, on real processes: its regional router keeps serving while any one AZ is cut off."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The request log of a secure cluster with two routers, read as `trizone requests` reads it."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Real clusters that grow, shrink and heal through `trizone node` and `trizone router`."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import signal

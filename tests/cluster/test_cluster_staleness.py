@@ -1,7 +1,5 @@
 """`trizone replica delay` and `trizone index wait` on real processes."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Any

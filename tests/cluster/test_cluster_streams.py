@@ -1,7 +1,5 @@
 """Streams as boto3 sees them, on real processes."""
 
-from __future__ import annotations
-
 import random
 import time
 import uuid

@@ -1,7 +1,5 @@
 """The item counts and sizes that DescribeTable reports for a table and its indexes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The table lifecycle across two routers: creation, first use, deletion and re-creation."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """A cluster with TLS: role checks, renewal under load, nodes that join, and the messages for bad certificates."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """Time to live on real processes: expired items and their index entries stay visible until a sweep deletes them."""
 
-from __future__ import annotations
-
 import re
 import time
 import urllib.request

@@ -1,7 +1,5 @@
 """A second cluster on the same machine, started and stopped with the `trizone` command."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Callable

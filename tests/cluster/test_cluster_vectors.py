@@ -1,7 +1,5 @@
 """Vector search on real processes: which of them load NumPy, and searches after a split, a kill and a restart."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 

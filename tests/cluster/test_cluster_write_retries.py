@@ -3,8 +3,6 @@
 The clients never retry, so every retry comes from the router.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable

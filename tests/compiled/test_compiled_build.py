@@ -1,7 +1,5 @@
 """`trizone compile` publishes only extensions that work, and `up --compile` never disturbs its cluster."""
 
-from __future__ import annotations
-
 import os
 import queue
 import shutil

@@ -1,7 +1,5 @@
 """Compiled modules and their sources behave alike."""
 
-from __future__ import annotations
-
 import importlib
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Hot modules avoid code that mypyc silently miscompiles (docs/decisions/0031), and stale extensions are not used."""
 
-from __future__ import annotations
-
 import ast
 import json
 from collections.abc import Iterator

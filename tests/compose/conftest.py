@@ -1,7 +1,5 @@
 """Tests of real containers: they need a Docker engine, so only `make test-compose` collects them."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING

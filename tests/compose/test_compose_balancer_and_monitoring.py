@@ -1,7 +1,5 @@
 """The support services in containers: the load balancer in front of the routers, Prometheus and Grafana."""
 
-from __future__ import annotations
-
 import json
 import urllib.parse
 import urllib.request

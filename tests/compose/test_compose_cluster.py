@@ -1,7 +1,5 @@
 """A cluster of real containers serves clients, and recovers when containers or networks fail."""
 
-from __future__ import annotations
-
 import runpy
 import subprocess
 from collections.abc import Callable

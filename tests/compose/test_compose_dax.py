@@ -1,7 +1,5 @@
 """The profile `dax`, with and without secure.yaml, used by AWS's Python client on the host."""
 
-from __future__ import annotations
-
 import json
 import os
 import secrets

@@ -1,7 +1,5 @@
 """Scaling the extra services adds and removes nodes, without a failed request and without losing data."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Iterator
 from contextlib import closing

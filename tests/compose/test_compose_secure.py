@@ -1,7 +1,5 @@
 """The overlay secure.yaml, used as docs/operations/compose.md describes."""
 
-from __future__ import annotations
-
 import json
 import os
 import secrets

@@ -1,7 +1,5 @@
 """The single container, in Compose files as people write them for amazon/dynamodb-local."""
 
-from __future__ import annotations
-
 import json
 import os
 import secrets

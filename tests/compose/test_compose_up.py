@@ -1,7 +1,5 @@
 """`make up-compose` without an image of the balancer: clients still find the cluster at the documented port."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import subprocess

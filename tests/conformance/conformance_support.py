@@ -3,8 +3,6 @@
 They do not use Trizone's code to build requests or to read responses, so a bug in it cannot hide itself.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import time

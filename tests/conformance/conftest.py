@@ -3,8 +3,6 @@
 The suite uses only boto3, and expects only what DynamoDB documents or was observed to do.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path

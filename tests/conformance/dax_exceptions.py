@@ -4,8 +4,6 @@ In each case, the server never receives what the test is about, or the protocol 
 `--dax-endpoint` these tests still run, and each one must fail, so an entry cannot outlive its reason.
 """
 
-from __future__ import annotations
-
 TESTS_BY_REASON = {
     "The client sends only the key attributes of a key, and drops any others.": [
         "test_invalid_batch_get_is_refused[key with an extra attribute]",

@@ -3,8 +3,6 @@
 Used by test_conformance_fuzz.py. All randomness comes from the given generator, so a seed reproduces a run.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Callable

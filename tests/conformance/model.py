@@ -4,8 +4,6 @@ Used by test_model_sequences.py, and independent of the server's code. It predic
 resulting items and error codes, but not error messages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from decimal import Context, Decimal

@@ -3,8 +3,6 @@
 Sources: the API reference, responses of the service recorded by public suites.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

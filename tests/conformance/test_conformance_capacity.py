@@ -4,8 +4,6 @@ Sources: the developer guide, the API reference (ConsumedCapacity), figures meas
 suites: index writes, identical overwrites, reads before filter and projection.
 """
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """The conformance suite passes through AWS's Python DAX client, except for the cases in dax_exceptions.py."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

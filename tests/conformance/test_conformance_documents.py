@@ -3,8 +3,6 @@
 Sources: developer guide (data types, quotas), recorded responses of the service.
 """
 
-from __future__ import annotations
-
 from decimal import Decimal
 from typing import Any
 

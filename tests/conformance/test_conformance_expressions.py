@@ -3,8 +3,6 @@
 Sources: developer guide (expressions, reserved words, quotas), recorded responses of the service.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from decimal import Decimal
 from typing import Any

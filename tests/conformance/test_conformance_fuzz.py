@@ -3,8 +3,6 @@
 Set TRIZONE_FUZZ_SEED to generate different bodies.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections import Counter

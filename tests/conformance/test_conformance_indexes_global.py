@@ -3,8 +3,6 @@
 Sources: developer guide (global secondary indexes), the API reference, recorded responses of the service.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -3,8 +3,6 @@
 Sources: developer guide (local secondary indexes), the API reference (Query), recorded responses of the service.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -4,8 +4,6 @@ Sources: developer guide (paginating query results), and responses of the servic
 that reaches a limit has a LastEvaluatedKey even if no item follows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any

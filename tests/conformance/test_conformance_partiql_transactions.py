@@ -3,8 +3,6 @@
 Sources: developer guide (PartiQL reference), responses of the service recorded by ExtendDB and paritysuite.
 """
 
-from __future__ import annotations
-
 import uuid
 from typing import Any
 

@@ -3,8 +3,6 @@
 Sources: the API reference (Query), responses of the service recorded by public suites.
 """
 
-from __future__ import annotations
-
 from decimal import Decimal
 from typing import Any
 

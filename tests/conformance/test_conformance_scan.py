@@ -3,8 +3,6 @@
 Sources: the API reference (Scan), responses of the service recorded by public suites.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

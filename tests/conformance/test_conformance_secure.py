@@ -4,8 +4,6 @@ After adding a test that needs another permission, run this file with TRIZONE_RE
 again.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -4,8 +4,6 @@ Sources: API reference, responses of the service recorded by public suites (aws/
 paritysuite/dynamodb-conformance, ExtendDB, dynoxide, dynamoxy).
 """
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Callable
 from typing import Any

@@ -3,8 +3,6 @@
 Sources: the API reference (UpdateTable), responses of the service recorded by public suites.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

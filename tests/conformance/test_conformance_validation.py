@@ -3,8 +3,6 @@
 Source: responses of the service recorded by public suites. Requests that an SDK cannot send use raw HTTP.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -3,8 +3,6 @@
 Sources: the developer guide (vector search), and responses of the service that Dynoxide and ExtendDB recorded.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """docs/reference/divergence.md names a test for every difference, and the test exists."""
 
-from __future__ import annotations
-
 import ast
 import re
 from functools import cache

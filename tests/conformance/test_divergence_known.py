@@ -4,8 +4,6 @@ They cannot show that a feature is missing if a setting could turn it on. When T
 and its row on that page. The tests are specific to Trizone, so `--endpoint` skips them.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 import ssl

@@ -4,8 +4,6 @@ Hypothesis shrinks a failure to the shortest sequence and prints how to reproduc
 they have caught up. All other reads are strongly consistent.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 Used when pytest runs with `--dax-endpoint`. Like the rest of the suite, it is independent of Trizone's code.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import Counter
 from copy import deepcopy

@@ -1,7 +1,5 @@
 """The console's pure logic: request guards, traffic rates, the cluster view and the rules for fault buttons."""
 
-from __future__ import annotations
-
 import socket
 import sys
 import threading

@@ -1,7 +1,5 @@
 """Access to each route of the admin port: the real application, gate and authorizer in front of a stub console."""
 
-from __future__ import annotations
-
 import io
 import json
 import socket

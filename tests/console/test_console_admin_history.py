@@ -1,7 +1,5 @@
 """The console's history and warnings: events, samples, outages, and the polling of background work."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from typing import Any

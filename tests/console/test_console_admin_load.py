@@ -1,7 +1,5 @@
 """The console's load keeps its schedule, its limits and the permissions of the user who started it."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable, Coroutine

@@ -1,7 +1,5 @@
 """The endpoint behind a partition's page, against a scripted node."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing

@@ -1,7 +1,5 @@
 """A reset that is acknowledged before it has ended holds all requests, and fails them if it fails."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from types import SimpleNamespace

@@ -3,8 +3,6 @@
 Any Chromium on the PATH works, and none is downloaded (Debian: apt-get install chromium).
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """What a node's own report tells the console's map about its links and its disk."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

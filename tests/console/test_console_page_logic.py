@@ -1,7 +1,5 @@
 """The pure JavaScript modules of the console's page, run by Node.js without a browser or a cluster."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

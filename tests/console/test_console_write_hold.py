@@ -1,7 +1,5 @@
 """A router that holds back a write for the control API, driven through its admin endpoint."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from types import SimpleNamespace

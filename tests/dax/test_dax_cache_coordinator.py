@@ -1,7 +1,5 @@
 """Races that are too narrow for the simulation to hit often, on a leader without replicas."""
 
-from __future__ import annotations
-
 import pytest
 
 from dax.cache.coordinator import Coordinator, Requester

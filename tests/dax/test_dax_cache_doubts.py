@@ -1,7 +1,5 @@
 """The keys that are not cached while a write with an unknown outcome may still take effect."""
 
-from __future__ import annotations
-
 import pytest
 
 from dax.cache.doubts import DOUBT_S, KEY_BYTES_MAX, KEYS_MAX, Doubts

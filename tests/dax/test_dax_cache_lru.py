@@ -1,7 +1,5 @@
 """The item cache and the query cache: TTLs, LRU eviction and the byte limit."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """A replica's choice of a route to the leader, and the relaying of a link."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

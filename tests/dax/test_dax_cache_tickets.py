@@ -1,7 +1,5 @@
 """Which reads and writes may cache their values."""
 
-from __future__ import annotations
-
 import pytest
 
 from dax.cache.tickets import Tickets

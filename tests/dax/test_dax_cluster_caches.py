@@ -1,7 +1,5 @@
 """The caches of every node, alone and combined with other features, as AWS's Python client sees them."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """examples/cached_reads.py reports missing prerequisites. tests/docs checks the successful run in docs/aws/dax.md."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Cache nodes are killed while AWS's clients use them over daxs://, with their default retries."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

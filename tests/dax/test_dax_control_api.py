@@ -1,7 +1,5 @@
 """The management API of DAX and the report of `trizone dax`, over an in-memory table of jobs and stub cache nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json

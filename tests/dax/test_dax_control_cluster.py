@@ -1,7 +1,5 @@
 """boto3's `dax` client and `trizone dax` on real clusters. The one with DAX has TLS and an access file."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """The caller's permissions for tables apply to hits, and to the request that the client sent."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 
 import orjson

@@ -1,7 +1,5 @@
 """Large requests wait for each other, so that together they cannot exhaust a node's memory."""
 
-from __future__ import annotations
-
 import asyncio
 
 import cbor2

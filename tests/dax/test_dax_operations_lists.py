@@ -1,7 +1,5 @@
 """Attribute lists: an id always means the same names."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import wraps
 

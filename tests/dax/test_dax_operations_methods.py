@@ -1,7 +1,5 @@
 """Data and session methods, from the request frame to the encoded reply."""
 
-from __future__ import annotations
-
 import asyncio
 
 import cbor2

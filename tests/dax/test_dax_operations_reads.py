@@ -1,7 +1,5 @@
 """GetItem, BatchGetItem, Query and Scan through the caches."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

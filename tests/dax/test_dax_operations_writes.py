@@ -1,7 +1,5 @@
 """Writes through the item cache."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from dataclasses import replace

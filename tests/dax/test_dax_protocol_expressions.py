@@ -1,7 +1,5 @@
 """Expressions that the Python client compiles mean the same to the engine as their text, or fail in the same way."""
 
-from __future__ import annotations
-
 import copy
 import random
 import string

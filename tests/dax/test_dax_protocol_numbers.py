@@ -1,7 +1,5 @@
 """Numbers, keys and values: every encoding of a number means the same, and invalid values get DynamoDB's errors."""
 
-from __future__ import annotations
-
 import random
 from contextlib import nullcontext
 from decimal import Context, Decimal

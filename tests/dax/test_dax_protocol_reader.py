@@ -1,7 +1,5 @@
 """The reader of a client's stream: recorded bytes, limits, and a seeded fuzz test of reading and decoding."""
 
-from __future__ import annotations
-
 import random
 from functools import cache
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Requests from AWS's Python client arrive as the user wrote them, and responses and errors return unchanged."""
 
-from __future__ import annotations
-
 import base64
 import random
 

@@ -1,7 +1,5 @@
 """AWS's Python client on a secure cluster: TLS, signatures, and table policies that also apply to hits."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Signatures and `dax:` permissions on the connections of a cluster with an access file."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

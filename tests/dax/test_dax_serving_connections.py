@@ -1,7 +1,5 @@
 """Connections to a cache node: order of replies, limits, malformed input, and stopping."""
 
-from __future__ import annotations
-
 import gc
 import random
 import socket

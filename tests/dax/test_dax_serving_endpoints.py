@@ -1,7 +1,5 @@
 """Which nodes `endpoints` lists, which of them is the leader, and at which addresses."""
 
-from __future__ import annotations
-
 import asyncio
 from ipaddress import ip_address
 from typing import Any

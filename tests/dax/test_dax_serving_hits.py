@@ -1,7 +1,5 @@
 """The fast path serves exactly the plain getItem requests whose item is cached."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

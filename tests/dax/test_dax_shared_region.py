@@ -1,7 +1,5 @@
 """`dynamodb_local.shared_db` on the DAX port."""
 
-from __future__ import annotations
-
 import pytest
 
 from dax.protocol.session import Authorization

@@ -1,7 +1,5 @@
 """The dashboards are up to date and valid for Grafana, and each of their queries finds data in a real cluster."""
 
-from __future__ import annotations
-
 import json
 import math
 import re

@@ -1,7 +1,5 @@
 """The Compose profile `dax`: its services agree with the settings that it adds, and it is off by default."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

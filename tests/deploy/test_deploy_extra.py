@@ -1,7 +1,5 @@
 """Each container of a scaled service locks one directory in the service's volume."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The files of a deployment agree with each other and with the source tree."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import tomllib

@@ -1,7 +1,5 @@
 """The image's file list and tags, checked without a Docker engine."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The output of kustomize is valid, and agrees with the settings that the processes read."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from functools import cache

@@ -1,7 +1,5 @@
 """The Makefile's help, phony targets and defaults."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

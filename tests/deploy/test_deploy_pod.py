@@ -1,7 +1,5 @@
 """A node's pod joins the cluster when it is new, and leaves only when the API server reports a scale-down."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Where `make test-compose` cannot run, it reports a helpful reason and exits with status 3."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

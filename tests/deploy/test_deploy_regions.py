@@ -1,7 +1,5 @@
 """The Compose file for two regions agrees with their settings, and with the Compose file for one cluster."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from string import Template
 from urllib.parse import urlsplit

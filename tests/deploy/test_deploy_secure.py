@@ -1,7 +1,5 @@
 """The secure overlays for Compose and Kubernetes: the secrets of each role, and what the init command prepares."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

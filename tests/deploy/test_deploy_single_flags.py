@@ -1,7 +1,5 @@
 """The single container's command line, and the settings that follow from it."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The single container's entry point, run without a container."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """`make up-compose ARGS=--detach` returns once the cluster serves clients, and prints its endpoint."""
 
-from __future__ import annotations
-
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path

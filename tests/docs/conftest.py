@@ -1,7 +1,5 @@
 """Makes the page runner importable, because test directories are not packages (importlib mode)."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 Members are named by jq paths such as `.nodes[].id`. `.*` stands for the keys of a map.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping

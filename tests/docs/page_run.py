@@ -4,8 +4,6 @@ Commands run exactly as a reader would copy them, except that their ports are re
 stop every process that it starts.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import sys

@@ -4,8 +4,6 @@ Every block that looks like a command must be a step, the output of a step, or m
 "Documentation tests" of docs/development/development.md describes the markup.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, replace
 from itertools import pairwise

@@ -3,8 +3,6 @@
 A command has ended only when the shell prompts again. Nothing is inferred from a pause in the output.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import pty

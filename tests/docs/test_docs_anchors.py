@@ -1,7 +1,5 @@
 """Every link with an anchor points to an existing heading."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

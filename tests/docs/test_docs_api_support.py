@@ -1,7 +1,5 @@
 """The server supports the operations and rejects the parameters that docs/reference/api_support.md lists."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

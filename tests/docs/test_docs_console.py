@@ -1,7 +1,5 @@
 """The pages name the console's real controls, and those that produce their pictures."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The code and the tests that pages cite exist in the source files that the pages name."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The manual describes only ways of installing that work in a user's project."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from pathlib import Path

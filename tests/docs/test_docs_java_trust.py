@@ -1,7 +1,5 @@
 """The manual's script makes a Java program trust a secure cluster."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -4,8 +4,6 @@ The page's headings and notes are written by hand. `make json-reference` rewrite
 the output of a real cluster and from the types in DECLARED.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

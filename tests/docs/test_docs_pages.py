@@ -3,8 +3,6 @@
 Readers spend much of their time waiting, so two run on each core. More would starve the other workers' tests.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor

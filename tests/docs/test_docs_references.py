@@ -1,7 +1,5 @@
 """The files, links, make targets, metrics, classes and methods that the documents mention exist."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from functools import cache

@@ -1,7 +1,5 @@
 """The page runner detects mistakes in a page, reports their line, and leaves no process behind."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Comments, settings and pages cite only files, decision records and invariants that are in the repository."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Parsing a Markdown page into steps, and comparing a command's output with the output that the page shows."""
 
-from __future__ import annotations
-
 import pytest
 from page_steps import Commands, Interrupt, PageError, SavedFile, Watch, is_as_shown, steps_of
 

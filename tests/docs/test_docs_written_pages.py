@@ -1,7 +1,5 @@
 """The generated pages are up to date and complete."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Capacity units at their boundaries, and the ConsumedCapacity member."""
 
-from __future__ import annotations
-
 import pytest
 
 from dynamo.capacity import consumed_capacity_json, read_units, write_units

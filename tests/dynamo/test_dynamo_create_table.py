@@ -1,7 +1,5 @@
 """CreateTable validation beyond the service model: key schemas, billing, indexes and unsupported features."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Time to live: which items are expired, and that the quick check of the encoded record never misses one."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

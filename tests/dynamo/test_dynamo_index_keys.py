@@ -1,7 +1,5 @@
 """Writes with invalid index key values: which index the error names, and the exact message."""
 
-from __future__ import annotations
-
 import pytest
 from refusals import refusal, refused
 

@@ -1,7 +1,5 @@
 """The keys of encrypted tables: keyed ring hashes, and global index entries without partition keys."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Item keys: order, uniqueness, partition hash and exact error messages."""
 
-from __future__ import annotations
-
 import base64
 from decimal import Decimal
 from typing import Any

@@ -1,7 +1,5 @@
 """Numbers: canonical text, exact arithmetic, order, encoded order, size."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from decimal import Context, Decimal
 

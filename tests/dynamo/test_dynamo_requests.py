@@ -1,7 +1,5 @@
 """Request validation against the service model: types first, then all constraints, with DynamoDB's messages."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Shard iterators are valid for 15 minutes, and only if unmodified."""
 
-from __future__ import annotations
-
 import pytest
 from refusals import refused
 

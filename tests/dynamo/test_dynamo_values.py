@@ -1,7 +1,5 @@
 """Attribute values: validation, canonical form, exact error messages, sizes and comparison."""
 
-from __future__ import annotations
-
 import base64
 from copy import deepcopy
 from typing import Any

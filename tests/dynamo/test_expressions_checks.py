@@ -1,7 +1,5 @@
 """The checks of expressions before any item is read, with DynamoDB's exact messages and order of errors."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

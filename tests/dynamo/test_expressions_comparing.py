@@ -1,7 +1,5 @@
 """Memoised comparisons give the same results as naive ones, and read each value only a few times."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from binascii import a2b_base64
 from typing import Any

@@ -1,7 +1,5 @@
 """Evaluation of conditions: every comparator and function, also on missing attributes and mismatched types."""
 
-from __future__ import annotations
-
 import copy
 from typing import Any
 

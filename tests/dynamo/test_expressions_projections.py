@@ -1,7 +1,5 @@
 """Which parts of an item a projection returns."""
 
-from __future__ import annotations
-
 import copy
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Random expressions and items: parsers never crash, evaluation does not modify its input, and sums are exact."""
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Callable
 from decimal import Decimal

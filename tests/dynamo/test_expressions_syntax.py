@@ -1,7 +1,5 @@
 """Errors of the condition, update and projection parsers, with DynamoDB's exact messages."""
 
-from __future__ import annotations
-
 import pytest
 from refusals import refusal
 

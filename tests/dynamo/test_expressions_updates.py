@@ -1,7 +1,5 @@
 """Update expressions: every action, operands that refer to the old item, and errors that depend on the item."""
 
-from __future__ import annotations
-
 import copy
 from typing import Any
 

@@ -1,7 +1,5 @@
 """An expression that refers to a large value hundreds of times traverses it only a few times."""
 
-from __future__ import annotations
-
 import pytest
 from refusals import refused
 

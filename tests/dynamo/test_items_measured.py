@@ -1,7 +1,5 @@
 """The fast path for flat items agrees with `canonical_item` and `item_size`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from copy import deepcopy
 from itertools import product

@@ -1,7 +1,5 @@
 """The native requests that a PartiQL statement is translated to, and the items that they select."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

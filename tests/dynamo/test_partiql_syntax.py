@@ -1,7 +1,5 @@
 """The PartiQL grammar: accepted statements, and error messages as recorded from DynamoDB."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from typing import Any

@@ -3,8 +3,6 @@
 Most rows are DynamoDB's responses from dynalite's test/query.js and from dynamodb-conformance.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

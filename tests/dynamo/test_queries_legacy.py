@@ -1,7 +1,5 @@
 """Legacy parameters: messages as recorded from DynamoDB (dynalite, ExtendDB), semantics as in ScyllaDB's tests."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import orjson

@@ -1,7 +1,5 @@
 """Key ranges and start keys of queries and scans, for tables and for local and global indexes."""
 
-from __future__ import annotations
-
 from base64 import b64decode, b64encode
 from decimal import Decimal
 from functools import cache

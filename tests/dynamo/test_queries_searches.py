@@ -3,8 +3,6 @@
 Source: the developer guide's "SearchConditionExpression reference for vector indexes".
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Select, projections, filters and key paths, with messages as recorded from DynamoDB (moto, dynalite)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The linearizability checkers agree with each other, and with a brute-force search of small histories."""
 
-from __future__ import annotations
-
 import copy
 import math
 import random

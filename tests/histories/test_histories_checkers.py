@@ -1,7 +1,5 @@
 """The checkers for sets, bank totals, counter bounds and the staleness of eventually consistent reads."""
 
-from __future__ import annotations
-
 import math
 import random
 

@@ -1,7 +1,5 @@
 """History files: saving and loading, errors for damaged files, and `trizone history check`."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import random

@@ -1,7 +1,5 @@
 """The linearizability checker on handwritten and random histories of a single key."""
 
-from __future__ import annotations
-
 import math
 import random
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The checker for global tables: which final values and intermediate reads last-writer-wins allows."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from typing import Any

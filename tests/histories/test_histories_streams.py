@@ -1,7 +1,5 @@
 """The stream checkers detect lost, duplicated, reordered and invented records, also in saved files."""
 
-from __future__ import annotations
-
 import gzip
 import itertools
 import json

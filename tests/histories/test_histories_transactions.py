@@ -1,7 +1,5 @@
 """The serializability checker on serial histories, on corrupted ones, and in comparison with a brute-force search."""
 
-from __future__ import annotations
-
 import itertools
 import math
 import random

@@ -1,7 +1,5 @@
 """Tests on a real Kubernetes cluster. `make test-kubernetes` starts it, and runs pytest in its network."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

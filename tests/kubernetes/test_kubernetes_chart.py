@@ -1,7 +1,5 @@
 """The chart in three zones. boto3 (without retries) and the SDK keep writing during each operational task."""
 
-from __future__ import annotations
-
 import pytest
 import trizone
 from kubernetes_namespace import TABLE, TIMEOUT_S, stored_keys

@@ -1,7 +1,5 @@
 """The Kustomize files, operated with kubectl alone."""
 
-from __future__ import annotations
-
 import shutil
 
 import pytest

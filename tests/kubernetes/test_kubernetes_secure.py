@@ -1,7 +1,5 @@
 """The chart's preset for one machine, together with security and DAX."""
 
-from __future__ import annotations
-
 import socket
 from base64 import b64decode
 

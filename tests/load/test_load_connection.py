@@ -1,7 +1,5 @@
 """The shared HTTP client tries another router only if the request cannot have had an effect."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """The load drivers: request signing, endpoint parsing, and the classification of error responses."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import hmac

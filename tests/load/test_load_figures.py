@@ -1,7 +1,5 @@
 """The figures of a load test match an endpoint with known latencies and errors, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from dataclasses import replace

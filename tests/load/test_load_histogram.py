@@ -1,7 +1,5 @@
 """HDR histograms (precision, merging, encoding and limits), and the per-second totals built from them."""
 
-from __future__ import annotations
-
 import base64
 import json
 import struct

@@ -1,7 +1,5 @@
 """Key distributions, compared with their definitions by chi-square tests with fixed seeds."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from random import Random

@@ -1,7 +1,5 @@
 """Faults and elections are derived from polls, without knowing what caused them."""
 
-from __future__ import annotations
-
 import pytest
 
 from local.status.cluster_status import NodeRow, PartitionRow

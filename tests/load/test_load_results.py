@@ -1,7 +1,5 @@
 """Load test results: saving and loading, comparison of two runs, and the HTML report."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace

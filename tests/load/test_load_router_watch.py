@@ -1,7 +1,5 @@
 """The routers are watched for outages during a load test."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """`trizone load run` against a real cluster."""
 
-from __future__ import annotations
-
 import importlib.util
 import json
 import signal

@@ -1,7 +1,5 @@
 """When the closed and open loops send operations, in virtual time."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from random import Random
 

@@ -1,7 +1,5 @@
 """A run that stops during setup deletes its table, but never deletes or overwrites what it did not create."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """The load tester under throttling: reasons, reports, the hot key, and initial items that wait for capacity."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shlex

@@ -1,7 +1,5 @@
 """`--verify` detects lost and corrupted writes, and reports no false positives."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Workload files: loading, errors that name their line, and the requests that they generate."""
 
-from __future__ import annotations
-
 from collections import Counter
 from pathlib import Path
 

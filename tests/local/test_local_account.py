@@ -1,7 +1,5 @@
 """The account of a cluster: how it is chosen, how a data directory keeps it, and how commands use it."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Operator requests to nodes that fail or have no leader. tests/cluster covers them with real nodes."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """The control API's guards, arguments, uploads and lock, with a real HTTP server but without a cluster."""
 
-from __future__ import annotations
-
 import json
 import socket
 from base64 import b64encode

@@ -1,7 +1,5 @@
 """Cache nodes in a local cluster: the options that add them, their ports, their certificate and their status."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """How `trizone status`, `encryption` and `doctor` present the encryption reports of routers and nodes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

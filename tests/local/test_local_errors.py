@@ -1,7 +1,5 @@
 """The error for a process that ends while starting names a full disk as the cause."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

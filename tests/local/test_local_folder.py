@@ -1,7 +1,5 @@
 """The data directory: the files that it stores, its supervisor lock, and the tailing of its logs."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import stat

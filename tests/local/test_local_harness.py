@@ -1,7 +1,5 @@
 """The test harness chooses ports, and reads the logs of processes that are running or were killed."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

@@ -1,7 +1,5 @@
 """Hints spell the command as the user invoked it, so that they can be copied."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

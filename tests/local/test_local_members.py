@@ -1,7 +1,5 @@
 """The data directory's record of added, removed and remote members."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

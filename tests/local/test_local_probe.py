@@ -1,7 +1,5 @@
 """How the health probe interprets responses from a router's HTTP port, including those of other servers."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer

@@ -1,7 +1,5 @@
 """Real processes: identifying them by pid and start time, signalling them, waiting for them, and probing ports."""
 
-from __future__ import annotations
-
 import http.server
 import json
 import os

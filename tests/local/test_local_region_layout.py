@@ -1,7 +1,5 @@
 """Usage errors of `trizone up --regions` and of its data directory, and the paths that regions must not share."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

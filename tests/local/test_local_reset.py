@@ -1,7 +1,5 @@
 """`trizone reset` and the Resetter, on a secure cluster with DAX that uses every feature."""
 
-from __future__ import annotations
-
 import io
 import json
 import socket

@@ -1,7 +1,5 @@
 """How a cluster's ports and directories are chosen and saved, and which changes to its settings are refused."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any

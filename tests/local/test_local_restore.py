@@ -1,7 +1,5 @@
 """Resets between tests, on a cluster with one router: a test's changes are removed and the seed is restored."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Commands find a cluster's root key, and refuse to start processes with a key that is missing, wrong or misplaced."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

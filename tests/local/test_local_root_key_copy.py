@@ -1,7 +1,5 @@
 """A root key that Trizone created has a second copy beside the data directory, and either one is enough."""
 
-from __future__ import annotations
-
 import base64
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """How commands parse a router's responses."""
 
-from __future__ import annotations
-
 import pytest
 
 from local.clients.router_client import JsonReply

@@ -1,7 +1,5 @@
 """A secure cluster's secrets are outside its data directory, wherever that is moved or copied."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import re

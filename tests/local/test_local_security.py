@@ -1,7 +1,5 @@
 """What `--secure` decides, creates and checks before any process starts, and which key commands sign with."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """Loading seeds into real clusters."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Iterator

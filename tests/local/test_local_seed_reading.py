@@ -1,7 +1,5 @@
 """How `--seed` reads each file format, and how it refuses invalid files."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import os

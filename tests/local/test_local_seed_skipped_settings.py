@@ -1,7 +1,5 @@
 """A seed applies each setting of a table, or names it in a warning."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Terraform modules as seeds: the tables that they define, and the errors for unsupported configurations."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -3,8 +3,6 @@
 Set TRIZONE_TOFU_SEEDS=50 to compare more than one batch. No provider is used.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

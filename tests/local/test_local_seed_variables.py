@@ -1,7 +1,5 @@
 """The parameters of templates, serverless.yml, and how both work in a seed that is cached or uploaded."""
 
-from __future__ import annotations
-
 import json
 import warnings
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The cluster status built from responses: leaders, lag and unknown values, as objects, tables and JSON."""
 
-from __future__ import annotations
-
 import io
 import json
 import re

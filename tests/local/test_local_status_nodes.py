@@ -1,7 +1,5 @@
 """What the status and the console show while nodes join, drain and are lost."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

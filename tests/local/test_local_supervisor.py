@@ -1,7 +1,5 @@
 """The supervisor stops everything that it started, even if a pid file or another process causes an error."""
 
-from __future__ import annotations
-
 import errno
 import sys
 from collections.abc import Iterator

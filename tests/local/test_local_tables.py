@@ -1,7 +1,5 @@
 """Tables fit terminals of any width by wrapping text and dropping columns, never by truncating numbers."""
 
-from __future__ import annotations
-
 import io
 
 import pytest

@@ -1,7 +1,5 @@
 """A process that is paused or busy is not taken for one that has stopped."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from pathlib import Path

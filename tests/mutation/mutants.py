@@ -4,8 +4,6 @@
 last commit, and is checked with core seeds and then with the unit tests. The exit status is 1 if a mutant survives.
 """
 
-from __future__ import annotations
-
 import argparse
 import difflib
 import os

@@ -1,7 +1,5 @@
 """Makes the support modules in this directory importable, because pytest runs in importlib mode."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Helpers for tests of indexes on three real hosts in virtual time."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import orjson

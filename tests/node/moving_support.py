@@ -4,8 +4,6 @@ Each message is encoded and decoded, and takes one step. A sync also takes one s
 leader and holds the real catalog state machine. Every node runs its own ReplicaDaemon.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Steps that many tests of a node share."""
 
-from __future__ import annotations
-
 from node.machine.state import PartitionState
 from replication.ports import Store
 from simulation.base.table import TABLE_ID, to_item

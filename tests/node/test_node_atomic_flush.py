@@ -1,7 +1,5 @@
 """A store that loses its write-ahead log opens with all column families at the same batch, or not at all."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import struct

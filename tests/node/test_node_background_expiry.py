@@ -1,7 +1,5 @@
 """The TTL sweep: which tables and rows it covers, how it is sliced, and what happens if TTL changes while it runs."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 

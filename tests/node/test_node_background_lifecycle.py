@@ -1,7 +1,5 @@
 """Table and index lifecycles: what partitions propose and report, and what the catalog's leader decides."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """The reads of a store that never wait for the disk: `get_cached` and `scan_cached`, and the `load` that they need."""
 
-from __future__ import annotations
-
 import os
 import random
 from contextlib import closing

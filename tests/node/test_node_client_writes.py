@@ -3,8 +3,6 @@
 Each write is applied at most once, and the response to its last attempt stays true.
 """
 
-from __future__ import annotations
-
 from itertools import count
 
 import orjson

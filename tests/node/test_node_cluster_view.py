@@ -1,7 +1,5 @@
 """How a node's catalog maps hashes to partitions and replicas, and how much of a link index feeds may use."""
 
-from __future__ import annotations
-
 import pytest
 from changing_catalog import records_of
 

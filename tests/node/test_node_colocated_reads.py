@@ -1,7 +1,5 @@
 """TransactGetItems in one round: the read sees all or none of a transaction, or falls back to two rounds."""
 
-from __future__ import annotations
-
 import pytest
 from node_support import make_leader
 from transaction_support import Transactions, item_key, key_in, partition_of, put, transaction_id

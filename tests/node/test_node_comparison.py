@@ -1,7 +1,5 @@
 """A node's part in a comparison of running replicas: one log index, bounded pages, and bounded open comparisons."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from types import SimpleNamespace

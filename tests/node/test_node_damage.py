@@ -1,7 +1,5 @@
 """Damage to a real RocksDB store: what is detected, when, and what is recorded for the next start."""
 
-from __future__ import annotations
-
 import errno
 import os
 import random

@@ -1,7 +1,5 @@
 """Which of RocksDB's error messages indicate damage."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.storage.damage_errors import indicates_damage

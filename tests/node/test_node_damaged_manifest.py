@@ -1,7 +1,5 @@
 """A store with a damaged record length in its manifest opens with all its rows, or reports the damage."""
 
-from __future__ import annotations
-
 import shutil
 import struct
 from contextlib import closing

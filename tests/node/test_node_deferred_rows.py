@@ -1,7 +1,5 @@
 """A recording with deferred rows gives readers the same rows as a recording that stores them immediately."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """A leader that is cut off from its peers, and has missed the start of encryption, logs no plaintext."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from contextlib import aclosing

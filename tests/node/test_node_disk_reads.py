@@ -1,7 +1,5 @@
 """On a store whose reads are slow, only the requests that miss the cache wait. Runs in virtual time."""
 
-from __future__ import annotations
-
 import orjson
 import pytest
 from indexing_support import assert_indexes_match, begin_indexes, drain_outboxes, increment, item, operation, put

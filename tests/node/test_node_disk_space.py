@@ -1,7 +1,5 @@
 """When a node has enough disk space for background work, and how it frees some while that work waits."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Iterator

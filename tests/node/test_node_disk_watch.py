@@ -1,7 +1,5 @@
 """DiskWatch distinguishes a hung disk from a slow one, and from a paused process."""
 
-from __future__ import annotations
-
 import pytest
 from node_support import put_in_group
 

@@ -1,7 +1,5 @@
 """The store empties the drive's write cache after RocksDB's syncs, which do not do that on macOS."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A held message is released once a completed sync covers its batch. Messages keep their order."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.hosting.durability import Durability

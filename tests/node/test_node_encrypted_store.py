@@ -1,7 +1,5 @@
 """An encrypted store behaves like a plain one, before, during and after a rewrite, and stores no plaintext."""
 
-from __future__ import annotations
-
 import base64
 import random
 

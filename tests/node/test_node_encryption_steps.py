@@ -1,7 +1,5 @@
 """The catalog's leader takes a table through the steps of encryption, and waits for the required nodes at each step."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

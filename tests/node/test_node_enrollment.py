@@ -1,7 +1,5 @@
 """The start of a node that is not in cluster.yaml, against a real server that stands in for the catalog's leader."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

@@ -1,7 +1,5 @@
 """Evaluating one write against one item: what is stored and what is returned."""
 
-from __future__ import annotations
-
 from operator import attrgetter
 
 import orjson

@@ -1,7 +1,5 @@
 """Eventually consistent reads right after a write, on three real hosts in virtual time."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Expensive requests are evaluated in a thread, so they never block the event loop. Runs in virtual time."""
 
-from __future__ import annotations
-
 import orjson
 import pytest
 from indexing_support import begin_indexes, drain_outboxes, increment, item, operation, put

@@ -1,7 +1,5 @@
 """Fault injection over real sockets: authentication, and the effect of faults on streams and unary calls."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import resource

@@ -1,7 +1,5 @@
 """Fault rules: their validation, their combined effects and their expiry."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

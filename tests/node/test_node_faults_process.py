@@ -1,7 +1,5 @@
 """A process that pauses itself resumes automatically, and a killed process leaves no child behind."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The index feeder: which outbox records a leader sends, to which node and when, and when it trims them."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 

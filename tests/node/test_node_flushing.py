@@ -1,7 +1,5 @@
 """A store flushes in its zone's time slot, so that the replicas of a partition never flush together."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import Iterator

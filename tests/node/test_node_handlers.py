@@ -1,7 +1,5 @@
 """Every kind of operation has an entry in KIND_PROPERTIES, and every evaluated kind has a handler."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.leader.handlers import HANDLERS

@@ -1,7 +1,5 @@
 """The groups of a quiescent node share heartbeats, without delaying commits or the detection of failures."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 

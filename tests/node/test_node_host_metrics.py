@@ -1,7 +1,5 @@
 """A node's gauges are read at each scrape, and only on the event loop."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 

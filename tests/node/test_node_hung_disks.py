@@ -1,7 +1,5 @@
 """A node whose disk hangs or is slow gives up its leaderships (docs/decisions/0044 and 0047). In virtual time."""
 
-from __future__ import annotations
-
 import math
 from copy import copy
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The identity of a data directory: its cluster, its node and its storage format."""
 
-from __future__ import annotations
-
 import orjson
 import pytest
 

@@ -1,7 +1,5 @@
 """The effects of one write on the indexes of its table, and a property test that effects add up to the index rows."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """How a node divides its time between large index backlogs and other writes."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.indexing.pace import COOLDOWN_S_MAX, LARGE_BACKLOG_BYTES, IndexPace

@@ -1,7 +1,5 @@
 """The index definitions, rows, outbox, feeds and backfills of one replica, across restarts, snapshots and drops."""
 
-from __future__ import annotations
-
 import pytest
 from node_support import end_turn, stage_snapshot
 

@@ -1,7 +1,5 @@
 """Writes whose response waits until the global indexes have their entries, on three real hosts in virtual time."""
 
-from __future__ import annotations
-
 import pytest
 from indexing_support import begin_indexes, drain_outboxes, item, put, total_rows
 

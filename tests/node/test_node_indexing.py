@@ -1,7 +1,5 @@
 """Indexes on three real hosts in virtual time: write responses, feeds, backfills, faults and expiry."""
 
-from __future__ import annotations
-
 import pytest
 from indexing_support import (
     assert_indexes_match,

@@ -1,7 +1,5 @@
 """Limits on large or numerous index changes: admission, memory and the size of log entries, in virtual time."""
 
-from __future__ import annotations
-
 import pytest
 from indexing_support import (
     assert_indexes_match,

@@ -1,7 +1,5 @@
 """The watches with which a transactional read detects that an item has changed since it was read."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.leader.locks import WATCH_MS_MAX, Locks

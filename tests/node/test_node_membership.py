@@ -1,7 +1,5 @@
 """When the catalog's leader declares a node lost or removes it, and what a node persists about its peers."""
 
-from __future__ import annotations
-
 import random
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A node stays within its memory limit: the memory plan, and the memory held for large requests, in virtual time."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

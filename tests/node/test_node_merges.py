@@ -1,7 +1,5 @@
 """One partition of a global table: which writes win, which are replicated, and which versions are kept."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import closing
 from itertools import permutations

@@ -1,7 +1,5 @@
 """The steps by which a leader moves its replicas to the catalog's placement, and which replicas a node keeps."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import product
 

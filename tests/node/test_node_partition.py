@@ -1,7 +1,5 @@
 """How and when a partition's leader responds, on three real hosts in virtual time with precisely timed events."""
 
-from __future__ import annotations
-
 from itertools import count
 
 import orjson

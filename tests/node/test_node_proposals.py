@@ -1,7 +1,5 @@
 """The queue of writes that wait to be proposed, and the lookup of request ids in a proposal."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.leader.admission import WAIT_S_MAX, NodeWrites, WriteQueue

@@ -1,7 +1,5 @@
 """A purge removes overwritten data from every file of a RocksDB store that stays open."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import time

@@ -1,7 +1,5 @@
 """Pages of Query and Scan: what they contain, how they share the event loop, and which replicas serve them."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator
 from pathlib import Path

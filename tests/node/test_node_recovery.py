@@ -1,7 +1,5 @@
 """A leader completes the transactions that a router abandoned: which responses it accepts, and when it checks."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """A write that is retried after a lost response is applied once, and the retry gets the original response."""
 
-from __future__ import annotations
-
 from itertools import count
 
 import orjson

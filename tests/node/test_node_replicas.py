@@ -1,7 +1,5 @@
 """Replicas that move while real hosts serve requests: a leader opens them, and a newer catalog deletes them."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """A partition stores applied request ids for a time window. They depend only on the log, and survive restarts."""
 
-from __future__ import annotations
-
 import pytest
 from node_support import end_turn, stage_snapshot
 

@@ -1,7 +1,5 @@
 """Partitions that share their stored rows behave like separate ones, through splits, drops, snapshots and restarts."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Splits on real hosts: the child starts, elects a leader and keeps its rows, whatever happens to the parent."""
 
-from __future__ import annotations
-
 import pytest
 from moving_support import GROUP, MovingCluster, RecordingSession
 

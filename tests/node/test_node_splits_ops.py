@@ -1,7 +1,5 @@
 """The effect of a split on metrics, memory limits, TTL sweeps and `trizone inspect`."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """A stalled move does not block other moves, and a slow move is not treated as stalled."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from dataclasses import replace
 

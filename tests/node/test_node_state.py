@@ -1,7 +1,5 @@
 """The state of one replica: applying entries, fencing dropped tables, and installing snapshots atomically."""
 
-from __future__ import annotations
-
 import pytest
 from node_support import end_turn, stage_snapshot
 

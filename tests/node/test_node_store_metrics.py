@@ -1,7 +1,5 @@
 """The gauges of a real RocksDB store."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

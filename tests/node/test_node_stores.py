@@ -1,7 +1,5 @@
 """The contract of replication.ports.Store, tested against both RocksDB and the in-memory store."""
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Iterator

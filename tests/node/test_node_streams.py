@@ -1,7 +1,5 @@
 """A partition's streams without a cluster: what is recorded, what readers get, and what StreamUpkeep proposes."""
 
-from __future__ import annotations
-
 import weakref
 from typing import Any
 

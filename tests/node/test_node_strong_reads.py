@@ -1,7 +1,5 @@
 """Strong reads of many partitions at once: their cost in messages and turns, and when they must not be served."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """The stored transaction rows and tokens of a partition: their lifetime, and that a restart does not change them."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """A node's transaction report: open transactions, their outcomes, and the items with lock conflicts."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.monitoring.host_metrics import read_host

@@ -1,7 +1,5 @@
 """Transactions on partitions: each votes once, locks its items, and reaches the same outcome despite crashes."""
 
-from __future__ import annotations
-
 import pytest
 from node_support import make_leader
 from transaction_support import Transactions, key_in, put, transaction_id

@@ -1,7 +1,5 @@
 """What a batch of writes costs a node, in turns and in messages between the leader and its followers."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """The level of a cluster may rise only when every process supports the new level."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.background.upgrades import FINISH_AFTER_S, UpgradeWatch, processes_behind

@@ -1,7 +1,5 @@
 """Cached vectors spare a search the scan, follow every change to the index, and stay within their memory."""
 
-from __future__ import annotations
-
 import math
 import random
 import struct

@@ -1,7 +1,5 @@
 """Scores agree with the plain formulas, stay finite, and do not depend on the other vectors of a page."""
 
-from __future__ import annotations
-
 import math
 import random
 import struct

@@ -1,7 +1,5 @@
 """Helpers that send transactions as a router does, for tests of nodes in virtual time."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from itertools import count
 

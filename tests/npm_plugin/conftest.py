@@ -1,7 +1,5 @@
 """A JavaScript project outside the checkout, with the package that `npm pack` builds from plugins/npm."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Requests outside test files, and those of clients with their own endpoint, in a project with a stand-in for AWS."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Projects that use the packed trizone-test pass, both with their own clusters and with a running one."""
 
-from __future__ import annotations
-
 import json
 import re
 import socket

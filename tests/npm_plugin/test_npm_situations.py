@@ -1,7 +1,5 @@
 """The trizone-test package with non-default options and pools, invalid input, and interrupted runs."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

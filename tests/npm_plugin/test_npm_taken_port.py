@@ -1,7 +1,5 @@
 """The jest presets when a server or another run already has their port."""
 
-from __future__ import annotations
-
 import json
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """The installed wheel has one top-level package and every file, and works in a project whose module names clash."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """`make setup` finds a supported Python, and rejects an unsupported one before it creates anything."""
 
-from __future__ import annotations
-
 import os
 import platform
 import re

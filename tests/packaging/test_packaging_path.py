@@ -1,7 +1,5 @@
 """Trizone's processes import their own modules first, whatever is on the PYTHONPATH or in the current directory."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`make release`: all packages have one version, problems are reported early, and no partial result is left."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Modules that users, deployment files or running clusters of earlier versions start by name keep their names."""
 
-from __future__ import annotations
-
 from importlib.util import find_spec
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The requirements and the lock file agree on every platform, and heavy packages are imported only when needed."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tomllib

@@ -1,7 +1,5 @@
 """The first `make up` reports pip's progress, errors and exit status."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The trizone_cluster fixture as a user's tests use it: on one shared cluster, and without sleeping."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

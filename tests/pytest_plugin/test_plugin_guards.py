@@ -1,7 +1,5 @@
 """The plugin's connections in tests that block, record or mock the network."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections.abc import Iterator

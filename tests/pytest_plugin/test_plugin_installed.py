@@ -1,7 +1,5 @@
 """The pytest-trizone wheel in a project that pins aioboto3, with the server wheel in another environment."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

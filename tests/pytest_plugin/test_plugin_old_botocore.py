@@ -1,7 +1,5 @@
 """The plugin in a project with an old botocore."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

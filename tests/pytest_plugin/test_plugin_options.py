@@ -1,7 +1,5 @@
 """The plugin's options, its marker, and the fault logic that needs no cluster."""
 
-from __future__ import annotations
-
 import ast
 from pathlib import Path
 from types import SimpleNamespace

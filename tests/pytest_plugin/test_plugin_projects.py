@@ -1,7 +1,5 @@
 """The installed plugin in a separate project: options, other plugins, and the ways in which pytest can exit."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

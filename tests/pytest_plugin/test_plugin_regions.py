@@ -1,7 +1,5 @@
 """The fixture trizone_cluster with a separate cluster for each region, and with TLS, signatures and cache nodes."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The plugin and the control API on a running cluster: the server of the single container, run as a plain process."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Layers of fixtures above function scope, their effect on the seed, and the overlay of environment variables."""
 
-from __future__ import annotations
-
 import os
 import re
 from typing import Any

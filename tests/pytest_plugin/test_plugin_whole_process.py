@@ -1,7 +1,5 @@
 """Requests outside tests, and those of threads, subprocesses and pools, in a project with a stand-in for AWS."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from textwrap import dedent
 

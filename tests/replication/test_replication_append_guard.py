@@ -1,7 +1,5 @@
 """How a follower handles an append: each rule of section 5.3 of the Raft paper, and property tests."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Recorded events, and their reasons, that no text scenario reaches."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.storage.in_memory import MemoryStore

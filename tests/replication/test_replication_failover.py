@@ -1,7 +1,5 @@
 """How long a group is without a leader after silence, a crash or a transfer, on three real nodes in virtual time."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

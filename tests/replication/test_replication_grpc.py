@@ -1,7 +1,5 @@
 """The peer transport over real sockets: the handshake, the order of messages, and the events when a stream ends."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Each invariant of Raft is checked at run time, by code that `python -O` keeps."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The journal of one group: it never overstates what is durable, and a crash loses only a suffix."""
 
-from __future__ import annotations
-
 import struct
 
 import pytest

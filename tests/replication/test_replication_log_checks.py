@@ -1,7 +1,5 @@
 """A replica notices a peer with a different history, even if both have used the same terms."""
 
-from __future__ import annotations
-
 import pytest
 
 from replication.log.records import checksum_of

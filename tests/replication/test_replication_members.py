@@ -1,7 +1,5 @@
 """Membership changes: one node at a time, each in effect as soon as it is in the log."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.storage.in_memory import MemoryStore

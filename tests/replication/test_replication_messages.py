@@ -1,7 +1,5 @@
 """Messages survive encoding and decoding, and corruption is detected."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Messages between partitions share the transport with Raft's messages, and keep their released wire format."""
 
-from __future__ import annotations
-
 from zlib import crc32
 
 import pytest

@@ -1,7 +1,5 @@
 """Flow control for one follower: the leader probes until the logs match, and then streams within a window."""
 
-from __future__ import annotations
-
 import pytest
 
 from replication.group import ReplicationSettings

@@ -1,7 +1,5 @@
 """One replica in isolation: each safeguard around the engine, tested through the replica's messages."""
 
-from __future__ import annotations
-
 import dataclasses
 import socket
 

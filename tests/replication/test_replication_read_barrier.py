@@ -1,7 +1,5 @@
 """Read index: a read is confirmed only by a round that started after it arrived (dissertation 6.4)."""
 
-from __future__ import annotations
-
 from itertools import combinations
 
 import pytest

@@ -1,7 +1,5 @@
 """Read rounds of many groups in one message: its recipients, and which reads a response confirms."""
 
-from __future__ import annotations
-
 import dataclasses
 import struct
 from collections.abc import Mapping

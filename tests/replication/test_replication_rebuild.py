@@ -1,7 +1,5 @@
 """A replica that lost its disk, and its leader: each step of docs/decisions/0012, tested through their messages."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.storage.in_memory import MemoryStore

@@ -1,7 +1,5 @@
 """A lost disk on three real nodes in virtual time: what the other nodes and the routers see during the rebuild."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.leader.transfer import TRANSFER_PAUSE_S

@@ -1,7 +1,5 @@
 """Recovery of replicas that lost the synced tails of their logs, on three real nodes in virtual time."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Mapping, Set
 

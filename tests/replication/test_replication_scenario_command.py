@@ -1,7 +1,5 @@
 """`make raft`: the traces that it prints, and its errors for each kind of mistake in a scenario."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

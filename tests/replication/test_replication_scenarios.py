@@ -1,7 +1,5 @@
 """Checks the text scenarios in scenarios/ against their recorded output. scenarios/README.md lists the commands."""
 
-from __future__ import annotations
-
 import difflib
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Fault rules delay, throttle or block the frames of a stream, but never reorder them."""
 
-from __future__ import annotations
-
 import math
 import random
 

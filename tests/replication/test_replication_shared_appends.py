@@ -1,7 +1,5 @@
 """Appends of many groups in one message: which take the fast path, and that no acknowledgement precedes its sync."""
 
-from __future__ import annotations
-
 import struct
 
 import pytest

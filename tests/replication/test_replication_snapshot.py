@@ -1,7 +1,5 @@
 """Snapshots are split into chunks, sent within a window, staged in order and installed once."""
 
-from __future__ import annotations
-
 import weakref
 from collections.abc import Iterator
 

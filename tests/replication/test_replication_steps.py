@@ -1,7 +1,5 @@
 """The fast paths, and our commit rule, have the same effect as pysyncobj's own code on the same random inputs."""
 
-from __future__ import annotations
-
 import math
 import random
 

@@ -1,7 +1,5 @@
 """The parts of a replica stay separate: each field has one writer, and a leader's state ends with its leadership."""
 
-from __future__ import annotations
-
 import ast
 import gc
 import weakref

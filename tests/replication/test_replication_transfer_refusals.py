@@ -1,7 +1,5 @@
 """When a follower refuses a leadership transfer because of its disk."""
 
-from __future__ import annotations
-
 import pytest
 
 from replication.messages import Kind

@@ -1,7 +1,5 @@
 """How much of its log a leader keeps for a follower that is catching up."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Callers with policies, and the catalog changes that tests of authorization need."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import orjson

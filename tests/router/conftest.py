@@ -1,7 +1,5 @@
 """A router over in-memory partitions. It runs the real operations, and serves what they submit on demand."""
 
-from __future__ import annotations
-
 import random
 import sys
 from collections.abc import Callable, Iterator

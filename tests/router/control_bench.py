@@ -1,7 +1,5 @@
 """Control plane operations over the real catalog state machine, which applies commands immediately."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from typing import Any

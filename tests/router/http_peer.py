@@ -1,7 +1,5 @@
 """An HTTP connection without a socket: a client that sends bytes in any pieces, and a manual event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import queue
 

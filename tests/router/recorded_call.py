@@ -1,7 +1,5 @@
 """A request as the operations see it, without HTTP. It records its responses."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import orjson

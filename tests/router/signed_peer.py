@@ -1,7 +1,5 @@
 """A connection to a router that checks signatures, and requests that botocore has signed."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import orjson

@@ -1,7 +1,5 @@
 """Admission starts, queues or rejects large requests according to the router's memory budget."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """ARNs in place of names, and the tags and policies of streams."""
 
-from __future__ import annotations
-
 import orjson
 import pytest
 from control_bench import ARN, NOT_FOUND, VALIDATION, Bench

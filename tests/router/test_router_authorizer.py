@@ -1,7 +1,5 @@
 """A denial applies on every path to an item, whatever the state of the router's caches and catalog copy."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

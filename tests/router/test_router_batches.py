@@ -1,7 +1,5 @@
 """BatchGetItem and BatchWriteItem over partitions in memory."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """When queued operations are sent: immediately if few are in flight, otherwise in batches with a bounded delay."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

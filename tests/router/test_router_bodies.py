@@ -1,7 +1,5 @@
 """Request bodies parse exactly as they do with orjson."""
 
-from __future__ import annotations
-
 import random
 
 import orjson

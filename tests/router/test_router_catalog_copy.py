@@ -1,7 +1,5 @@
 """CatalogCopy and PartitionMap: versions only grow, a catalog is adopted atomically, and watches always end."""
 
-from __future__ import annotations
-
 import pytest
 
 from router import limits

@@ -1,7 +1,5 @@
 """A dispatcher with real links and scripted nodes, on virtual time: nodes join, change their address and leave."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """No condition key is silently absent: some request has it, or a policy that uses it gets a warning."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Control plane responses for limits, endpoints, disabled features and missing resources."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

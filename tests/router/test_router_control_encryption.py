@@ -1,7 +1,5 @@
 """Which CreateTable requests are handed to the coroutine that starts encryption."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """UpdateTable: creating and deleting global indexes, and invalid updates."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

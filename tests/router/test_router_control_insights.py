@@ -1,7 +1,5 @@
 """Enabling, describing and listing contributor insights."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Creating, describing, updating and deleting tables, including concurrent changes and lost responses."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Tags of a table."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

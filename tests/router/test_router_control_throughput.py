@@ -1,7 +1,5 @@
 """UpdateTable: billing, provisioned units, on-demand limits and warm throughput."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

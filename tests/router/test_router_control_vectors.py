@@ -1,7 +1,5 @@
 """CreateTable and UpdateTable with vector indexes: their descriptions, states and errors."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The dispatcher's tick interval, and the cluster time that it reports to clients."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from pathlib import Path

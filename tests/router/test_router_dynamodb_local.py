@@ -1,7 +1,5 @@
 """The settings' section `dynamodb_local`."""
 
-from __future__ import annotations
-
 import pytest
 from http_peer import Peer, post
 from signed_peer import BODY, SignedPeer, signed

@@ -1,7 +1,5 @@
 """The fast path reads the requests of AWS SDKs without the parser, and never reads one differently from it."""
 
-from __future__ import annotations
-
 import httptools
 import pytest
 from hypothesis import given

@@ -1,7 +1,5 @@
 """STS GetCallerIdentity and the requests of other services on the DynamoDB endpoint."""
 
-from __future__ import annotations
-
 import gzip
 
 import botocore.session

@@ -1,7 +1,5 @@
 """Small parts of the HTTP endpoint and of node links: scopes, responses, ids, metrics, the frame queue, pacing."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from zlib import crc32

@@ -1,7 +1,5 @@
 """HttpConnection fed with raw bytes in any pieces: response order, limits and refusals."""
 
-from __future__ import annotations
-
 import re
 from zlib import crc32
 

@@ -1,7 +1,5 @@
 """Less common HTTP features: compressed requests and responses, CORS, the Date header, HTTP/2, large responses."""
 
-from __future__ import annotations
-
 import gzip
 import random
 import zlib

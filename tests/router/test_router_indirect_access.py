@@ -1,7 +1,5 @@
 """A denial also applies where the cluster acts on a caller's behalf: in S3, Kinesis, functions and replicas."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

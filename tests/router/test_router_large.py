@@ -1,7 +1,5 @@
 """Requests with many thousands of values are refused by a count, or parsed in a thread with the usual result."""
 
-from __future__ import annotations
-
 import json
 import queue
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Legacy parameters of the item operations become expressions; writes on tables with indexes are metered."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

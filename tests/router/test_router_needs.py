@@ -1,7 +1,5 @@
 """Every operation has a rule, which names the actions, resources and condition keys of a request."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """NodeLink against a real gRPC server: only cancellation ends it, and it reports a lost stream before logging it."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable

@@ -1,7 +1,5 @@
 """Operations against a recording port: what each request sends to the nodes, and how results become responses."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

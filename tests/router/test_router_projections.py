@@ -1,7 +1,5 @@
 """Projecting many large items does not take one long turn of a router's event loop."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

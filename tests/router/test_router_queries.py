@@ -1,7 +1,5 @@
 """Query and Scan over partitions in memory: pages, indexes, selection, capacity, refusals."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Calls between regions over real sockets, with test methods."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """Membership and shared settings of global tables, over a catalog that applies commands immediately."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from dataclasses import astuple, replace
 from itertools import permutations

@@ -1,7 +1,5 @@
 """The request log in front of real operations: its entries, its limits, and who may see them."""
 
-from __future__ import annotations
-
 import asyncio
 import tracemalloc
 from pathlib import Path

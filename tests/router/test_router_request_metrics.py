@@ -1,7 +1,5 @@
 """What requests add to DynamoDB's request metrics."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import orjson

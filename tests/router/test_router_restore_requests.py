@@ -1,7 +1,5 @@
 """Which vector indexes a restored table gets."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

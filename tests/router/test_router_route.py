@@ -1,7 +1,5 @@
 """The order in which eventually consistent reads try the replicas of a partition."""
 
-from __future__ import annotations
-
 import pytest
 
 from router.routing.pending import Pending

@@ -1,7 +1,5 @@
 """The SDK's gRPC endpoint: call and response frames, and the limits on what a client can make a router buffer."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from pathlib import Path

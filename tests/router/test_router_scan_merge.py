@@ -1,7 +1,5 @@
 """A Scan page that is merged from several partitions equals a sequential scan of the ring."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """The permissions of SearchVectors."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Signature Version 4 on the HTTP port. botocore is the signer."""
 
-from __future__ import annotations
-
 import gzip
 import random
 import re

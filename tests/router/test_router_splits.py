@@ -1,7 +1,5 @@
 """A router whose map lacks a split gives the same responses, and counts the same capacity, as before the split."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

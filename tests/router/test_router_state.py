@@ -1,7 +1,5 @@
 """RoutingState without sockets or a clock: where operations are sent, when they are retried, and how they end."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """PartiQL statements are authorized read by read, and each operation reports a denial in its own way."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Temporary credentials: STS AssumeRole, and the credentials of a recording."""
 
-from __future__ import annotations
-
 import os
 from base64 import b64decode, b64encode
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The item counts and sizes in DescribeTable, counted with the node's real range reader."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Transactions as clients see them: what is passed to router.transactions, and the response for each outcome."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """How a router coordinates transactions: late, lost and negative votes, tokens, recovery by leaders, and splits."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

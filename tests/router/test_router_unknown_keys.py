@@ -1,7 +1,5 @@
 """A condition key that AWS would set, but whose value Trizone cannot know, never lets a request through."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

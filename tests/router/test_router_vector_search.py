@@ -1,7 +1,5 @@
 """SearchVectors over partitions in memory, which the node's own reader serves."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Iterable

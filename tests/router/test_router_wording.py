@@ -1,7 +1,5 @@
 """Each operation words its validation errors as DynamoDB has done since 2026."""
 
-from __future__ import annotations
-
 import pytest
 
 from wire import catalog_pb2

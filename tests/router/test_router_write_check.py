@@ -1,7 +1,5 @@
 """The check that every partition accepts writes: its probes, how callers share them, and the reported reason."""
 
-from __future__ import annotations
-
 import pytest
 
 from router import limits

@@ -1,7 +1,5 @@
 """The decoder for old versions of cbor2 agrees with the installed version."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import Any
 

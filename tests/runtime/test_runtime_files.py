@@ -1,7 +1,5 @@
 """Atomic replacement of small files."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest

@@ -1,7 +1,5 @@
 """Bind addresses, the limit on open files, and the thread for long-running work."""
 
-from __future__ import annotations
-
 import queue
 import resource
 import subprocess

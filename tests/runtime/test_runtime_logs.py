@@ -1,7 +1,5 @@
 """JSON logging. A log that cannot be written affects neither the program nor its exit status."""
 
-from __future__ import annotations
-
 import io
 import os
 import subprocess

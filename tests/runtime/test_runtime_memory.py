@@ -1,7 +1,5 @@
 """The memory available to a process under machine and cgroup limits, and the budget that requests share."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The server's and the client's side of pagination."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Counts in messages."""
 
-from __future__ import annotations
-
 import pytest
 
 from runtime.plurals import counted

@@ -1,7 +1,5 @@
 """The root key's file: created once and privately, extended by rotation, and never replaced."""
 
-from __future__ import annotations
-
 import base64
 import stat
 from concurrent.futures import ThreadPoolExecutor

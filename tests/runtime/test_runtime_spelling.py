@@ -1,7 +1,5 @@
 """Suggestions for misspelt names."""
 
-from __future__ import annotations
-
 import pytest
 
 from runtime.spelling import did_you_mean

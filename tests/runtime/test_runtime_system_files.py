@@ -1,7 +1,5 @@
 """Syncs on a system whose fsync does not empty the drive's write cache."""
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Callable, Iterator

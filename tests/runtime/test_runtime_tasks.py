@@ -1,7 +1,5 @@
 """TaskOwner reports failed tasks to its owner, even if logging fails."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Decoding of user-written files: all Unicode encodings are read, and invalid bytes are reported by line."""
 
-from __future__ import annotations
-
 import gzip
 import io
 

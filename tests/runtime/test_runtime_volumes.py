@@ -1,7 +1,5 @@
 """In a container, the root key is only created on a persistent volume."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The HTTP server behind the metrics and admin ports."""
 
-from __future__ import annotations
-
 import io
 import socket
 import threading

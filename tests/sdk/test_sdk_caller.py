@@ -1,7 +1,5 @@
 """How the SDK handles a call that its router refuses, loses or delays. The routers here follow a script."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from typing import Any

@@ -1,7 +1,5 @@
 """`db.changes` on real processes yields every change once and in order, from any start and despite faults."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

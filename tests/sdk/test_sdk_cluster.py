@@ -1,7 +1,5 @@
 """The SDK's API against real processes, and exactly-once writes while nodes and routers are killed."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import re

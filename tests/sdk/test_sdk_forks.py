@@ -1,7 +1,5 @@
 """In a program that forks, as multiprocessing does on Linux, each child gets a working client or an immediate error."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """The synchronous client can still be closed after Ctrl-C at any function call or return inside one of its methods."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

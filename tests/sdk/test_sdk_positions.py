@@ -1,7 +1,5 @@
 """Positions in shards whose EndingSequenceNumber is that of their last record."""
 
-from __future__ import annotations
-
 import pytest
 from trizone.positions import Shard, locate
 

@@ -1,7 +1,5 @@
 """The SDK's backoff, retry budget, hedging delay and error classes."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

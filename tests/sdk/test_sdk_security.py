@@ -1,7 +1,5 @@
 """The SDK's choice of plaintext or TLS, its signatures, and its errors. The fake router only opens sessions."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import shutil

@@ -1,7 +1,5 @@
 """Conversion between Python values and DynamoDB's JSON."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from decimal import Decimal
 from enum import IntEnum

@@ -1,7 +1,5 @@
 """The feature registry: the names that it registers, and the modules that it makes a router load."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections import Counter

@@ -1,7 +1,5 @@
 """The file in which a router saves the list of nodes, and the options --state and --join."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The router process without nodes: startup, health, the admin port, shutdown and startup errors."""
 
-from __future__ import annotations
-
 import asyncio
 import http.client
 import re

@@ -1,7 +1,5 @@
 """Backup schedules and retention, parsing of restore times, and the warnings of `trizone status`."""
 
-from __future__ import annotations
-
 import io
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Backups and point-in-time recovery with boto3 against real processes."""
 
-from __future__ import annotations
-
 import os
 import random
 import time

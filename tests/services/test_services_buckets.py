@@ -1,7 +1,5 @@
 """The bucket options that exports, imports and bulk puts pass on to S3."""
 
-from __future__ import annotations
-
 import pytest
 from refusals import refusal
 

@@ -1,7 +1,5 @@
 """A worker reports deliveries to its router and sends the duplicates that it requests, but works without it."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import asynccontextmanager

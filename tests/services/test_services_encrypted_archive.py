@@ -1,7 +1,5 @@
 """Backups, recovery, exports and replicas of encrypted tables, with boto3 against real processes."""
 
-from __future__ import annotations
-
 import gzip
 import shutil
 from collections.abc import Iterator

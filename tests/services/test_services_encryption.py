@@ -1,7 +1,5 @@
 """Tables under KMS keys, with boto3 against real clusters, with the built-in KMS and with moto's on loopback."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable, Iterator

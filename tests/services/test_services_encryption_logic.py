@@ -1,7 +1,5 @@
 """The pure rules for tables with KMS keys: the catalog's states, the schedule of checks, and what replicas share."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

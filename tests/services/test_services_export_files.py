@@ -1,7 +1,5 @@
 """What an export writes: Ion text, lines, filters, files and manifests."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import json

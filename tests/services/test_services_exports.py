@@ -1,7 +1,5 @@
 """Exports from a real cluster, requested with boto3 and read through their manifests, as tools for AWS do."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import hashlib

@@ -1,7 +1,5 @@
 """A trigger resumes from its checkpoint whichever process is killed, and unneeded processes exit."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from functools import partial

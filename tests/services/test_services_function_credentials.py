@@ -1,7 +1,5 @@
 """A function finds the developer's AWS credentials only if its definition passes them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The control plane of global tables with boto3, against one cluster that serves several regions."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress

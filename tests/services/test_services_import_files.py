@@ -1,7 +1,5 @@
 """Import files in common real-world formats yield the right items, or errors with the cause, line and column."""
 
-from __future__ import annotations
-
 import csv
 import gzip
 import io

@@ -1,7 +1,5 @@
 """Imports and bulk puts with boto3 against real processes."""
 
-from __future__ import annotations
-
 import gzip
 import json
 from collections.abc import Callable, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Client tokens of jobs, and pagination of job lists."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

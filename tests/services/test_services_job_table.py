@@ -1,7 +1,5 @@
 """Jobs are added one after the other, even if a Query runs while the previous addition is only partly applied."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """The request handling shared by the endpoints of KMS, DAX, auto scaling, CloudWatch and Lambda."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

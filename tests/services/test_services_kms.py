@@ -1,7 +1,5 @@
 """The built-in KMS through boto3, and the contract that it shares with an external KMS (moto on loopback)."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

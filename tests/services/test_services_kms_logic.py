@@ -1,7 +1,5 @@
 """The pure parts of the built-in KMS: key states, rotation, ciphertexts, requests and pages."""
 
-from __future__ import annotations
-
 import os
 from base64 import b64encode
 

@@ -1,7 +1,5 @@
 """The pure logic of triggers: batches, retries, partial failures, filters, shard order, leases and status."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Event source mappings accept and describe the same parameters as Lambda does for a DynamoDB stream."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

@@ -3,8 +3,6 @@
 Every table has its own random secrets. Unencrypted tables get the same treatment, and theirs must be found.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 import struct

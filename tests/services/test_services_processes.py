@@ -1,7 +1,5 @@
 """Python functions run in an environment like Lambda's, and their failures are contained."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """The queues of one-off jobs, and the ways in which their work is interrupted."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from contextlib import closing

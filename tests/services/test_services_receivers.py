@@ -1,7 +1,5 @@
 """Delivery of a trigger's records to a function at a URL, and to Kinesis."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

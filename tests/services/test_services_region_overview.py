@@ -1,7 +1,5 @@
 """The overview of regions never shows an unreported lag as up to date, and changes of links are validated."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Validation of request fault rules, and the requests that they select."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Backups, restores, exports and imports against SeaweedFS, a real S3-compatible server."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Callable, Iterator

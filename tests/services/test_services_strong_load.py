@@ -1,7 +1,5 @@
 """A strong table under overload, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter, defaultdict
 

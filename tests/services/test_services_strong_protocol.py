@@ -1,7 +1,5 @@
 """The journal of a strong table, with lost and delayed messages."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 

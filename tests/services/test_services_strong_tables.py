@@ -1,7 +1,5 @@
 """Items of a strongly consistent global table, in three regions of one cluster of real processes."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Triggers and Kinesis destinations through their public APIs and commands, on real processes."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

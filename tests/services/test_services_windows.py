@@ -1,7 +1,5 @@
 """The state and the final call of tumbling windows, without a cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import json

@@ -1,7 +1,5 @@
 """A job that keeps crashing records the error in its saved progress, where `trizone status` finds it."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 from dataclasses import replace

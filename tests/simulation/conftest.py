@@ -1,7 +1,5 @@
 """Fixtures for the simulation's tests. It also makes the helper modules of this directory importable."""
 
-from __future__ import annotations
-
 import logging
 import os
 import subprocess

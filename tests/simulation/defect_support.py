@@ -3,8 +3,6 @@
 A seed detects a defect only if the same seed passes without it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable

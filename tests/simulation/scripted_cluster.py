@@ -1,7 +1,5 @@
 """A simulated cluster without random faults, in which a test creates one situation step by step."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Coroutine

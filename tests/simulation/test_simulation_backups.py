@@ -1,7 +1,5 @@
 """Backups and restores under faults, and the check that compares restored tables with the logs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Fixed seeds find no violation. CI runs many more, different ones for each commit."""
 
-from __future__ import annotations
-
 import pytest
 
 from simulation.base.situations import NAMES

@@ -1,7 +1,5 @@
 """A bulk put that is interrupted between writing a batch and saving its progress applies no record twice."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Routers and nodes receive the catalog's changes only, and catch up after they have missed some or got wrong ones."""
 
-from __future__ import annotations
-
 from copy import copy
 from functools import partial
 

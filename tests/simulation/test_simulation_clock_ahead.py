@@ -1,7 +1,5 @@
 """After a clock was ahead, a restore or an export has every write acknowledged before its time, or is refused."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

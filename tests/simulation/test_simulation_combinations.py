@@ -1,7 +1,5 @@
 """Any feature can occur with any other, and with any fault, in one cluster of a mixed batch. No seed is run here."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import combinations, product
 

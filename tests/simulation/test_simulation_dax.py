@@ -1,7 +1,5 @@
 """Runs of a DAX cluster pass, are deterministic, and detect seeded defects."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Three cache nodes keep serving while one node or one link stays failed or slow."""
 
-from __future__ import annotations
-
 import pytest
 
 from simulation.matrix import dax

@@ -1,7 +1,5 @@
 """Seeded defects in writes, leadership, indexes and rebuilds. The simulation detects each within a few seeds."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Seeded defects in the transport, in nodes and in routers."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Each check of the replication core can fail: the core seeds of CI detect a defect that breaks its rule."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

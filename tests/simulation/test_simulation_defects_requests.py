@@ -3,8 +3,6 @@
 Most of these runs lose responses, so that routers retry writes that were applied long ago.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

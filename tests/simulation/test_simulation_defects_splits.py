@@ -1,7 +1,5 @@
 """Seeded defects of splits, in storage, key ranges, request ids, global indexes and lifecycles."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 from typing import Any

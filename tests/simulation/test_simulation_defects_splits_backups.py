@@ -1,7 +1,5 @@
 """Seeded defects of backups, point-in-time recovery and restores at a split."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Random seeds rarely reach them, so these runs follow a script and have no other 
 the split, and a router learns of it only from MOVED.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import aclosing

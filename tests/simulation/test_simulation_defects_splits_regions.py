@@ -4,8 +4,6 @@ A random run of three regions takes many seconds, so these runs follow a script 
 checks apply. In most scripts, the catalog is never notified of a split.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import random

@@ -1,7 +1,5 @@
 """Seeded defects of batches, queries, scans, counts and transactions at a split."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Seeded defects of streams at a split: a shard is missing, rejected, or read before its parent."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from importlib import import_module

@@ -1,7 +1,5 @@
 """Seeded defects of streams: records are lost, duplicated, spurious or trimmed too soon."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Seeded defects of locks and votes in a full cluster. test_simulation_protocol detects the other defects faster."""
 
-from __future__ import annotations
-
 import pytest
 import transaction_defects as broken
 from defect_support import Defect, assert_detected, name_of

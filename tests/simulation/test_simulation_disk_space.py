@@ -1,7 +1,5 @@
 """Background jobs wait while a disk is short of space, report that, and finish once space is freed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Iterator
 from typing import Any
 

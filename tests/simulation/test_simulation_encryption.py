@@ -1,7 +1,5 @@
 """Every encryption mode survives faults, and the checks of encryption detect seeded defects."""
 
-from __future__ import annotations
-
 import random
 from compression import zstd
 from itertools import count

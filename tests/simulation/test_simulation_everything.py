@@ -3,8 +3,6 @@
 One finished run is shared. Each test damages something in it, and expects the matching check to report that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Every background job has a measure of progress and a bound, and the watcher of the simulation can fail."""
 
-from __future__ import annotations
-
 import ast
 import random
 from collections.abc import Iterator

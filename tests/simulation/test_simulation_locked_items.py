@@ -3,8 +3,6 @@
 The router of that transaction dies when all partitions have voted, so the items stay locked until a leader ends it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 from typing import Any

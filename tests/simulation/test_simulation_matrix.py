@@ -1,7 +1,5 @@
 """A sample of the single faults and the pairs of faults. `make matrix` and `make pairs` run all of them."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from itertools import product

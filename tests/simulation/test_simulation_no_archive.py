@@ -1,7 +1,5 @@
 """Where the default archive is mounted read-only, as in Kubernetes, requests that need it name the value to set."""
 
-from __future__ import annotations
-
 import errno
 import os
 import re

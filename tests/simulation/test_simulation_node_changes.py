@@ -1,7 +1,5 @@
 """Nodes that join, drain and are lost: seeds cover every kind of change, and detect defects in them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

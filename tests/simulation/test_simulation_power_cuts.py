@@ -1,7 +1,5 @@
 """Power cuts in a cluster with routers. A node learns of a loss only from its disk, or from the other replicas."""
 
-from __future__ import annotations
-
 import math
 import re
 

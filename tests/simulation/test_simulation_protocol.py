@@ -1,7 +1,5 @@
 """Transactions in any order of events: many runs have no violation, and each seeded defect is detected."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

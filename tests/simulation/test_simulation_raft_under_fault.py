@@ -1,7 +1,5 @@
 """Elections, leadership transfers, snapshots and splits while a fault lasts. A majority is always healthy."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Global tables over three simulated clusters with faults."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The simulated owner of a global table, against a scripted region."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

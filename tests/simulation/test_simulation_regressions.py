@@ -4,8 +4,6 @@ A seed stops reaching its situation as soon as the random choices shift. So each
 purpose, and asserts that it occurred.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import nullcontext
 from itertools import combinations, count, permutations

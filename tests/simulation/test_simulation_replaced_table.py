@@ -1,7 +1,5 @@
 """A request that runs as a task, or as a job, never acts on a new table that has replaced the authorized one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Faults for single requests, with the real router and nodes in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 
 import orjson

@@ -3,8 +3,6 @@
 Where the kind of run does not matter, these tests simulate DAX, whose runs are the shortest.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import signal

@@ -1,7 +1,5 @@
 """Single runs of the simulation: a seed gives the same run everywhere, and its trace can be printed and filtered."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

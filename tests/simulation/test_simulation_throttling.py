@@ -1,7 +1,5 @@
 """Seeded defects of throttling, which the checks of its limits must detect."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

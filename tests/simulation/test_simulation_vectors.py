@@ -1,7 +1,5 @@
 """Vector searches stay exact across splits and encryption, and the checks of the vectors workload find defects."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from decimal import Decimal
 from typing import Any

@@ -1,7 +1,5 @@
 """While one part stays failed, each job continues or is reported as waiting. Otherwise the watcher fails the run."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

@@ -1,7 +1,5 @@
 """One wrong clock or one slow commit neither expires an item early nor ends a tumbling window twice."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Seeded defects of transactions. Each public function patches one plausible mistake into the product."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """A split waits for a move, because the child starts with its parent's voters and would keep them."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

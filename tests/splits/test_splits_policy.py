@@ -1,7 +1,5 @@
 """When a partition splits automatically, where the cut goes, and where the child is placed."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from contextlib import closing

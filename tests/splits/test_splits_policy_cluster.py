@@ -1,7 +1,5 @@
 """The partitions of a real cluster split automatically, because of throttling and because of their size."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from itertools import count, cycle, islice

@@ -1,7 +1,5 @@
 """Global tables at a split: the outbox and cursors of the child, and work that must reach every partition."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import astuple
 from types import SimpleNamespace

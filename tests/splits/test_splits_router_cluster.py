@@ -1,7 +1,5 @@
 """Partitions of a real cluster split under mixed load, and no request fails although the clients do not retry."""
 
-from __future__ import annotations
-
 import threading
 from collections import Counter
 from collections.abc import Callable, Iterator

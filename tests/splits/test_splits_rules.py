@@ -1,7 +1,5 @@
 """Rules of splits that the simulation does not reach: the budget for cursors, and the stored index of a recording."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 from typing import Any

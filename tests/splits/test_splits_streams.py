@@ -1,7 +1,5 @@
 """Stream readers across splits on real processes: the API, functions, Kinesis, and the current and the released SDK."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Which shards and parents DescribeStream lists when the two halves of a split are trimmed at different times."""
 
-from __future__ import annotations
-
 import pytest
 from trizone.positions import Shard, leaves, locate, without_latecomers
 

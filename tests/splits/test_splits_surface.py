@@ -1,7 +1,5 @@
 """What users see of splits: the command, the fixture's method, the status and the console's data."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -3,8 +3,6 @@
 Run as a script by `make test-programs`, it downloads the packages of an old and a new user project.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Certificate directories for tests: valid ones, and those that a cluster must refuse."""
 
-from __future__ import annotations
-
 import shutil
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

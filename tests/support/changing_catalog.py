@@ -1,7 +1,5 @@
 """A real catalog whose nodes change, and whose moves the test completes explicitly."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from topology.catalog.records import CatalogRecords

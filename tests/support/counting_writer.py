@@ -1,7 +1,5 @@
 """A client that keeps writing in the background while a test changes the cluster."""
 
-from __future__ import annotations
-
 import threading
 from typing import Any
 

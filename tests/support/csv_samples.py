@@ -1,7 +1,5 @@
 """Texts and items that are hard to write as CSV."""
 
-from __future__ import annotations
-
 from dynamo.values import Item
 
 TEXTS = (

@@ -3,8 +3,6 @@
 Every client has explicit credentials and a region, so it never looks for them in the environment.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Any

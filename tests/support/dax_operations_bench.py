@@ -3,8 +3,6 @@
 The cache node uses the core of the router r1. Requests that bypass the cache go to r2.
 """
 
-from __future__ import annotations
-
 import asyncio
 import copy
 from collections.abc import Awaitable, Callable, Coroutine

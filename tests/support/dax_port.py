@@ -1,7 +1,5 @@
 """The client port of a cache node in a thread of the test process, with scripted methods and a manual clock."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import weakref

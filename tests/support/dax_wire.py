@@ -1,7 +1,5 @@
 """AWS's Python DAX client, connected to dax.protocol in memory instead of through a socket."""
 
-from __future__ import annotations
-
 import copy
 import socket
 from collections.abc import Iterator

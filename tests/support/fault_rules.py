@@ -1,7 +1,5 @@
 """Fault rules for tests that send them directly to the nodes."""
 
-from __future__ import annotations
-
 from topology.base.faults import find_fault
 from topology.settings.cluster import ClusterSettings
 from wire.fault_rules import RulesByNode

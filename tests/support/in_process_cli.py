@@ -4,8 +4,6 @@ This saves the second that a new process takes to start. Everything from the com
 except for the terminal.
 """
 
-from __future__ import annotations
-
 import io
 import re
 import sys

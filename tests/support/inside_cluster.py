@@ -1,7 +1,5 @@
 """A router core in the test's own process, connected to a cluster of real processes."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """An event loop whose clock jumps to the next timer, for tests of timeouts that use no sockets or threads."""
 
-from __future__ import annotations
-
 import asyncio
 import selectors
 from collections.abc import Coroutine

@@ -1,7 +1,5 @@
 """One namespace of the cluster of `make test-kubernetes`, and clients that keep writing to Trizone in it."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import threading

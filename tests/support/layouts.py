@@ -1,7 +1,5 @@
 """Small cluster layouts, and surveys of them, for tests of the commands that change nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from local.clients.status_probe import NodeResponse

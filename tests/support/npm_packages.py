@@ -5,8 +5,6 @@ tests/conftest.py only looks them up. A cached directory is always complete, eve
 `make check` installs its JavaScript tools with `--link DIRECTORY`, which fails if they are not available.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

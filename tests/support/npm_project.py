@@ -1,7 +1,5 @@
 """Runs vitest and jest in a copy of tests/npm_plugin/project, and starts clusters for them to connect to."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

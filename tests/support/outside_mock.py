@@ -4,8 +4,6 @@ The mock serves HTTP and UDP at OUTSIDE, and HTTP on loopback, as a proxy or an 
 by its path or its text.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import socket

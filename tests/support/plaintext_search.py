@@ -1,7 +1,5 @@
 """Searches the files of a cluster for known bytes, in every form in which a file could hold them."""
 
-from __future__ import annotations
-
 import re
 import zlib
 from base64 import b64encode, urlsafe_b64encode

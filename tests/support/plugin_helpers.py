@@ -1,7 +1,5 @@
 """A table and a few calls that the tests of the pytest plugin share."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Runs processes in portable mode, on an interpreter that lacks what macOS lacks (like_macos/sitecustomize.py)."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

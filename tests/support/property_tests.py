@@ -1,7 +1,5 @@
 """How many examples the property tests run: Hypothesis profiles, which `--hypothesis-profile` selects."""
 
-from __future__ import annotations
-
 from hypothesis import HealthCheck, settings
 from hypothesis.configuration import set_hypothesis_home_dir
 from npm_packages import cache_root

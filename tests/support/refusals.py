@@ -7,8 +7,6 @@ with refused("KMSInvalidStateException", "is pending deletion"):
     kms.enable_key(KeyId=key_id)
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field

@@ -6,8 +6,6 @@ that was not written. This follows Jepsen's register and counter workloads. With
 checked on its own.
 """
 
-from __future__ import annotations
-
 import json
 import threading
 import time

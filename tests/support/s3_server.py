@@ -4,8 +4,6 @@ Within `with LocalS3("backups") as s3`, `s3.settings` is the `s3` section of a c
 port while it is switched off. It checks the access key id of a request, but not the signature.
 """
 
-from __future__ import annotations
-
 import hashlib
 import threading
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ A commit changes only prose if every Python file that it touches has the same sy
 docstrings. Comments are not part of the tree. The exit status is 1 if any of the commits changes code.
 """
 
-from __future__ import annotations
-
 import ast
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Reads a table's stream with boto3."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from testbed.harness.clients import client_of

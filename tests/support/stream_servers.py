@@ -1,7 +1,5 @@
 """The gRPC servers that clients must work with: Trizone's own, and grpcio's, which nodes of older versions run."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import grpc.aio

@@ -4,8 +4,6 @@ Every write appends its request id to an item, so an item holds its complete his
 replaces the item with that many zero bytes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 import random

@@ -4,8 +4,6 @@ A cluster probes its ports before it binds them, and a killed node's port is fre
 separate blocks, parallel workers would take each other's ports.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -10,8 +10,6 @@ A wide change would take CI over its time budget, so at most `CHANGED_UNITS_MAX`
 summary lists the tests that were left out, and asks for a full run if any of them covers the change.
 """
 
-from __future__ import annotations
-
 import inspect
 import subprocess
 from collections.abc import Iterator

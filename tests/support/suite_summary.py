@@ -3,8 +3,6 @@
 Each worker keeps its own records and sends them to the main process when it finishes.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress

@@ -5,8 +5,6 @@ Every test has exactly one kind. Unit and integration tests are in the fast tier
 (`make test-slow`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

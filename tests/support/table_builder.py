@@ -8,8 +8,6 @@ type if that is not S.
     dynamodb.update_table(TableName="Songs", **GlobalIndex("ByTitle", "title", "KEYS_ONLY").creation())
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from testbed.harness.waiting import wait_until

@@ -1,7 +1,5 @@
 """Reads a RocksDB table file (format version 6) without RocksDB, which hides deleted and overwritten rows."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 _FOOTER_BYTES = 53

@@ -1,7 +1,5 @@
 """Generates random Terraform expressions and typed variables. Most operands have a fitting type, and some do not."""
 
-from __future__ import annotations
-
 import re
 from random import Random
 

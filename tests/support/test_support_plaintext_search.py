@@ -1,7 +1,5 @@
 """plaintext_search finds a secret in every encoding and compression format."""
 
-from __future__ import annotations
-
 import gzip
 from base64 import b64encode
 from compression import zstd

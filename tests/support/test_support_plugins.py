@@ -1,7 +1,5 @@
 """The suite's own plugins, tested on a small suite: tiers, rotation and the summary of a parallel run."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

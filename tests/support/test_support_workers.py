@@ -1,7 +1,5 @@
 """Parallel workers get separate ports and collect the same tests."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

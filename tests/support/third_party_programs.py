@@ -4,8 +4,6 @@
 tests/conftest.py only looks them up.
 """
 
-from __future__ import annotations
-
 import shutil
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Builds vectors and the definitions of vector indexes for requests."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A small table with one vector index, for the tests of features that copy tables."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from table_builder import attribute_definitions, key_schema

@@ -1,7 +1,5 @@
 """Architectural rules that no linter checks: banned calls and imports, import cycles, and the length of functions."""
 
-from __future__ import annotations
-
 import ast
 import gc
 import re

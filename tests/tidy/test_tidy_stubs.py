@@ -1,7 +1,5 @@
 """mypy ignores errors in the generated protobuf stubs. Otherwise they would stop mypyc during the image build."""
 
-from __future__ import annotations
-
 import tomllib
 from pathlib import Path
 

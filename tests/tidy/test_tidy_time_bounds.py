@@ -4,8 +4,6 @@ Assert the cause instead, count the work, or use a virtual clock. Print real dur
 This check sees only the plain form, in which one function reads a real clock and bounds the difference.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Which replicas move when nodes join, drain or are lost."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

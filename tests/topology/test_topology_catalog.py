@@ -1,7 +1,5 @@
 """The catalog's state machine is total and deterministic, and its version increases exactly when it changes."""
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
 

@@ -1,7 +1,5 @@
 """Cluster health derived from node statuses: leaders, full disks and the summary line."""
 
-from __future__ import annotations
-
 import pytest
 
 from topology.status.health import ClusterHealth, describe_partitions, full_disks, leader_of

@@ -1,7 +1,5 @@
 """The sentences in the list of active faults."""
 
-from __future__ import annotations
-
 import pytest
 
 from services.interception.rules import parse_rule

@@ -1,7 +1,5 @@
 """The catalog's commands for moving the replicas of a partition."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

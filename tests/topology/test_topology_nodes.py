@@ -1,7 +1,5 @@
 """The catalog's rules for adding, draining and removing nodes."""
 
-from __future__ import annotations
-
 import pytest
 from changing_catalog import ChangingCatalog
 

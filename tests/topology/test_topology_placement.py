@@ -1,7 +1,5 @@
 """Replica placement always uses three AZs, is balanced, and moves only a fair share to a joining node."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """A table does not become ENCRYPTED while the archive may have its plaintext."""
 
-from __future__ import annotations
-
 import pytest
 
 from topology.catalog import encryption, table_changes

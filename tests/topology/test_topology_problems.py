@@ -1,7 +1,5 @@
 """Failed background work, as `trizone status` and the console's header report it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Raft events and logs of real replicas, as the console and the CLI show them."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """A copy of the catalog that receives only changes equals the catalog, however many it has missed."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

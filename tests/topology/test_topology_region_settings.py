@@ -1,7 +1,5 @@
 """The section `regions` of cluster.yaml."""
 
-from __future__ import annotations
-
 import pytest
 
 from testbed.harness.settings import settings_text

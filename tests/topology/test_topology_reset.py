@@ -1,7 +1,5 @@
 """The catalog's Reset command."""
 
-from __future__ import annotations
-
 import pytest
 
 from topology.catalog.global_tables import find_departure

@@ -1,7 +1,5 @@
 """The ring: every hash has exactly one owner."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

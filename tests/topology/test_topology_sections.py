@@ -1,7 +1,5 @@
 """Encodings, white space and value coercion, which cluster.yaml, workloads and scenarios have in common."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

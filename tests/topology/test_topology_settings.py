@@ -1,7 +1,5 @@
 """cluster.yaml: valid files, defaults, and the line number and message of each error."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

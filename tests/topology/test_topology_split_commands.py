@@ -1,7 +1,5 @@
 """The catalog plans and records splits, and a router's map can be ahead of it."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.machine.lineage import Lineage

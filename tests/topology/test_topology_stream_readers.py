@@ -1,7 +1,5 @@
 """Detection of shards without a consumer, from the replicas' status reports."""
 
-from __future__ import annotations
-
 import pytest
 
 from topology.status.stream_readers import READ_STREAMS_MAX, partial_read_warning, unread_partitions

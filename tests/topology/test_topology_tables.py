@@ -1,7 +1,5 @@
 """The table lookup of a catalog version: its contents, sharing between versions, and invalid keys."""
 
-from __future__ import annotations
-
 import pytest
 
 from dynamo.indexes import IndexState

@@ -1,7 +1,5 @@
 """The cluster-wide view of transactions, merged from the nodes' reports."""
 
-from __future__ import annotations
-
 import orjson
 import pytest
 

@@ -1,7 +1,5 @@
 """A transaction's outcome follows from the votes of its partitions."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

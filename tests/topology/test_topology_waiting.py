@@ -1,7 +1,5 @@
 """`trizone status` names each job that needs a failed part, and no other job."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 import pytest

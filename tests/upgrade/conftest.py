@@ -1,7 +1,5 @@
 """Makes the helper modules of this directory importable."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -7,8 +7,6 @@ Run by hand, with the commit that a storage format was released with, before the
 CHECKOUT has that commit and its `.venv`. Then add the format to the list in test_upgrade_data.py.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

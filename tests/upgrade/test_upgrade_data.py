@@ -4,8 +4,6 @@ Except for the oldest format, it must also give the same responses after its par
 one file because the data contains the cluster's addresses, so on separate workers they would wait for each other.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A rolling upgrade from each released version loses nothing while clients write and change tables."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

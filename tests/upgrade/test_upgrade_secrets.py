@@ -1,7 +1,5 @@
 """A rolling upgrade moves the secrets out of the data directory of a running cluster."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The data that each released version was filled with, and the reads whose responses must never change."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Callable, Iterator
 from typing import Any

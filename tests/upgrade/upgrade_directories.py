@@ -1,7 +1,5 @@
 """Unpacks the data directories of earlier versions, and runs commands of the current version on them."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """Blocking gRPC channels against a real server that is restarted on the same port."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor

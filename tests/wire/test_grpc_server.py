@@ -1,7 +1,5 @@
 """The gRPC server against a client that sends raw frames: what RFC 9113 and the gRPC protocol allow, and bad calls."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import zlib

@@ -1,7 +1,5 @@
 """Messages over one HTTP/2 connection, of any size and fragmentation, and the errors that close it."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The blocking HTTP client against a real server: limits, kept connections and error classification."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """When the server disconnects an unresponsive client."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """TLS connections: how a client verifies a server's certificate, and the limits on handshakes."""
 
-from __future__ import annotations
-
 import asyncio
 import select
 import socket

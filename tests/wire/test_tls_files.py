@@ -1,7 +1,5 @@
 """Roles in certificates, the checks of certificate files, and their reload."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta

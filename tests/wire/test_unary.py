@@ -1,7 +1,5 @@
 """wire.http2.unary against our server and against grpcio's, which nodes of older versions have."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager

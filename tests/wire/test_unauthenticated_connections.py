@@ -1,7 +1,5 @@
 """Connections to a public gRPC port are limited until one of their calls is authenticated."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager, closing, suppress
 from functools import wraps

@@ -1,7 +1,5 @@
 """The names, hosts and ports of processes, and their `host:port` form."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from typing import Annotated

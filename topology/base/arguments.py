@@ -1,7 +1,5 @@
 """Command-line argument types that nodes and routers share."""
 
-from __future__ import annotations
-
 import argparse
 
 from topology.base.addresses import split_address

@@ -3,8 +3,6 @@
 Invariant: a name with the same parameters yields the same rules, whichever of them it was given to.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import asdict, dataclass, replace
 from typing import Any, Final, Literal

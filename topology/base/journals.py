@@ -1,7 +1,5 @@
 """The keys of a strongly consistent global table's journal, which is stored in one partition of the jobs table."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from dynamo.keys import KeyAttribute, KeySchema

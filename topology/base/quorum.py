@@ -1,7 +1,5 @@
 """The definition of a quorum of a partition's replicas. Every count of votes, copies or responses comes down to it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 

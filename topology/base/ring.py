@@ -4,8 +4,6 @@ Routers use it to route operations, and nodes to check the routing. Invariant: t
 gaps or overlaps, and equal boundaries give the same mapping in every process.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Sequence
 from itertools import pairwise

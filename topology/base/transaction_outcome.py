@@ -5,8 +5,6 @@ Used by the coordinating router (router.transactions), and by leaders that resol
 partitions voted yes, at the latest vote time plus one. Every caller therefore computes the same outcome.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 

@@ -3,8 +3,6 @@
 Overrides are stored in the catalog, so they survive restarts and last until another command clears them.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 from wire import catalog_pb2 as pb

@@ -3,8 +3,6 @@
 Throttling enforces these limits, and the diagnosis of `trizone keys` replays recorded consumption against them.
 """
 
-from __future__ import annotations
-
 from math import ceil
 from typing import Any, Final, NamedTuple
 

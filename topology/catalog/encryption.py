@@ -4,8 +4,6 @@ The functions modify the message that they are given, so callers pass a copy. In
 ENCRYPTED only when none of its global indexes has plaintext partition key values in its stored keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

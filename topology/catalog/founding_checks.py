@@ -1,7 +1,5 @@
 """Validates the initial catalog of a cluster."""
 
-from __future__ import annotations
-
 from topology.placement.assignment import CATALOG_PARTITION
 from topology.placement.splits import ring_of
 from wire import catalog_pb2 as pb

@@ -1,7 +1,5 @@
 """Queries on a global table's membership, as recorded by the local member (`group.own_id`)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

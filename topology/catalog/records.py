@@ -5,8 +5,6 @@ stream is replaced, never modified. An update is applied only if the result has 
 missed changes, or has changes that the catalog later lost, is never taken to be current.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from copy import deepcopy

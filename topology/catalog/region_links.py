@@ -1,7 +1,5 @@
 """Injected faults on the links between regions: delays and pauses."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -5,8 +5,6 @@ id, so none of them is reachable afterwards. Invariant: an id stays in the catal
 rows, either in `retired_ids` or as part of a DELETING table.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from topology.base import tunables

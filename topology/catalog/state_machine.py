@@ -5,8 +5,6 @@ poisoned entry would halt the catalog permanently. The version increases by one 
 ids are never reused.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 

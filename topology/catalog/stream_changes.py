@@ -4,8 +4,6 @@ Invariant: a stream's state only moves forward and its id is never reused, so a 
 cannot bring a stream back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from copy import deepcopy
 from typing import Final

@@ -1,7 +1,5 @@
 """The catalog's streams as their readers see them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ Invariant: a Table message is never modified. A change returns a new message who
 returns the same message if there is nothing to change, and None if the command is invalid.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from topology.catalog.global_tables import outbox_name

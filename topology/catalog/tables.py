@@ -4,8 +4,6 @@ Routers and nodes read it on the hot path with plain dict lookups. A new view sh
 previous one, so that a CreateTable is cheap even with thousands of tables.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from copy import deepcopy
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 Invariant: a table's `Switch.number` never decreases, and it increases only when its token buckets must be reset.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 

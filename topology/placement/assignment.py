@@ -7,8 +7,6 @@ Rendezvous hashing: Thaler and Ravishankar, "Using name-based mappings to increa
 score -weight / ln(hash). Bounded load: Mirrokni et al., "Consistent hashing with bounded loads" (2016).
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -6,8 +6,6 @@ different AZs. Replicas move only off non-serving nodes, onto joining nodes, and
 finished manual moves are never undone. A partition that cannot move does not block others.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping, Set
 from types import MappingProxyType

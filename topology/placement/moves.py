@@ -5,8 +5,6 @@ is the index at which the partition's own log committed that membership. Invaria
 only by those of a later generation, so late or duplicate commands have no effect. The functions never raise.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 

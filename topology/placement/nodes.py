@@ -5,8 +5,6 @@ twice in a term. A node is removed only when no partition refers to it, and it c
 would have nowhere to go.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from typing import Final

@@ -4,8 +4,6 @@ Shared by `trizone status`, `trizone partition split` and the console. A parent 
 the order of the ring lists each partition directly before its descendants.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Which nodes have CPU time to spare for one half of a busy partition. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

@@ -4,8 +4,6 @@ Leaders watch size and CPU time (node.splitting.watch), and routers watch key ra
 Invariant: a plan takes effect only if the partition has not split since the catalog that the plan was made from.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterable

@@ -6,8 +6,6 @@ recovery skips the ids of lost plans, so no id is used twice (limits: docs/decis
 skipped ones, so their order does not reflect ancestry or age.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from topology.base.ring import HASH_BYTES, PARTITIONS_MAX, RING_SIZE, PartitionRing

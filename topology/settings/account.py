@@ -4,8 +4,6 @@ Invariant: stores, nodes, routers and cache nodes reject a different account, ev
 This holds because the account is part of the cluster id, and all of them reject a different cluster id.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 from pydantic import BeforeValidator

@@ -3,8 +3,6 @@
 Invariant: directories, addresses and credentials come from the settings, never from a request.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, Final
 

@@ -1,7 +1,5 @@
 """The `capacity` section of cluster.yaml: throttling limits, the history of consumption, and auto scaling periods."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from pydantic import Field

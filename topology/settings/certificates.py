@@ -1,7 +1,5 @@
 """Finds the certificate of a process from the settings."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final

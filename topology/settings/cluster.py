@@ -4,8 +4,6 @@ Invariant: a file that loads describes a cluster that can run. Unworkable settin
 not discovered under load. Names carry their units: `_ms`, `_us` (microseconds) and `_bytes`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import lru_cache
 from typing import Annotated, Any, Literal, Self

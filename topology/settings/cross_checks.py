@@ -3,8 +3,6 @@
 A rule never raises. It yields the path of the key to change and a reason that the user can act on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

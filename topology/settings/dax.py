@@ -1,7 +1,5 @@
 """The `dax` section of cluster.yaml: the cache nodes, and the sizes and TTLs of their caches."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from typing import Annotated, Final

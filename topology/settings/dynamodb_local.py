@@ -1,7 +1,5 @@
 """The section of cluster.yaml that makes routers behave like DynamoDB Local where it differs from DynamoDB."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from topology.settings.values import ExtendedSection

@@ -1,7 +1,5 @@
 """Turns pydantic's validation errors into messages for the author of a settings file."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Any, get_args

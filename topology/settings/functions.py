@@ -3,8 +3,6 @@
 Invariant: code and addresses come from the settings or the data directory, never from a request.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Annotated, Final, Self

@@ -1,7 +1,5 @@
 """The `partitions` and `splits` sections of cluster.yaml: how many partitions there are, and when they split."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 from pydantic import Field

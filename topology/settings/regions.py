@@ -3,8 +3,6 @@
 Invariants: this cluster serves every region that is not listed under `others`. Error messages never contain the token.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, Final
 

@@ -3,8 +3,6 @@
 The files there have HIDDEN in their place, and the values are in the secrets directory (runtime.secrets_record).
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

@@ -3,8 +3,6 @@
 Invariant: key files, addresses and credentials come from the settings, never from a request.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Final, Literal
 
 from pydantic import Field, StringConstraints

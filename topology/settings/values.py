@@ -4,8 +4,6 @@ Invariant: a value is coerced only if it is unambiguous (`"6"` for a number, `AU
 a number, and a number never becomes a name.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from types import UnionType

@@ -1,7 +1,5 @@
 """The `vectors` section of cluster.yaml: the size limit of a search, and how long it takes to add a vector index."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from pydantic import Field

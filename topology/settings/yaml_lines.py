@@ -3,8 +3,6 @@
 Invariants: tags never construct Python objects. A duplicate key is reported instead of overwriting the first.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass, field

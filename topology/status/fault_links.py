@@ -1,7 +1,5 @@
 """Finds the links that fault rules affect, and names the two sides that those links connect. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import product

@@ -4,8 +4,6 @@ Invariant: each sentence describes what the processes report, whichever tool inj
 is listed whatever the cause, because a kill looks like a crash.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

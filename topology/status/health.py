@@ -3,8 +3,6 @@
 Shared by `trizone status` and the console. A node counts as leader only if it reports that role itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 

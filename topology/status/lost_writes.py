@@ -4,8 +4,6 @@ Used by `trizone status`, `trizone up`, the console and the simulation, in which
 if it is reported here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from runtime.plurals import listed

@@ -4,8 +4,6 @@ Shared by `trizone status`, `trizone node` and the console. Everything is derive
 Admin.Status, using the newest layout among them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass
 from typing import Final

@@ -3,8 +3,6 @@
 Used by `trizone status` and the console's header, so that both show the same problems.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final

@@ -3,8 +3,6 @@
 A node loses its events when it stops, so the history keeps what it has seen. Events are ordered by their nodes' clocks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final

@@ -4,8 +4,6 @@ Under load, the ends of the logs can be thousands of entries apart. A row is the
 nothing changes on any replica, so that the point at which two logs diverge always stays in view.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict
 from itertools import pairwise

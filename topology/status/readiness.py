@@ -4,8 +4,6 @@ A ready node can stand in for any other: if one more node stops, the partitions 
 can reach. A node that is down does not make the others unready, unless a partition is left without a leader.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

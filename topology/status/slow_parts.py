@@ -3,8 +3,6 @@
 Invariant: slow links that all lead to the same processes are reported once, as those processes or their AZ.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
 

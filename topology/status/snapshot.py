@@ -3,8 +3,6 @@
 Each `missing_` method describes the unmet part of its condition for an error message, or returns "" if it is met.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 

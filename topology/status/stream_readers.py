@@ -5,8 +5,6 @@ only the first shard misses records without getting an error. Reads are not attr
 reads all shards hides one that does not.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -3,8 +3,6 @@
 Invariant: nothing that is returned here is secret.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from dynamo.indexes import IndexState

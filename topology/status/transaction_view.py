@@ -4,8 +4,6 @@ Shared by `trizone transactions` and the console. A partition whose leader did n
 transaction may be waiting for it. Transactions on internal tables are left out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass
 from typing import Any

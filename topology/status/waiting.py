@@ -4,8 +4,6 @@ Used by `trizone status`, and by the simulation, in which any other job must kee
 workers report their own problems (topology.status.problems).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final

@@ -3,8 +3,6 @@
 Invariant: errors are grpc.aio's exceptions with its status codes, so callers work with either implementation.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -5,8 +5,6 @@ Every other frame goes through h2. Invariants: h2's output is written immediatel
 protocol violation or a flood of empty frames closes the connection, but a bad request ends only its own call.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from typing import Any, Final

@@ -4,8 +4,6 @@ Both ends of the long-lived streams use this module. Invariant: other kinds of s
 through a coroutine instead, but deliver the same frames in the same order.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable
 from typing import Any, Protocol

@@ -3,8 +3,6 @@
 Source: RFC 9113, sections 4 and 6; gRPC over HTTP2 ("Length-Prefixed-Message").
 """
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Adapts h2's connection state machine. This is separate from wire.http2.connection, which is compiled."""
 
-from __future__ import annotations
-
 from h2.connection import H2Connection
 
 

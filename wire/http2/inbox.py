@@ -1,7 +1,5 @@
 """Presents the incoming messages of a call as an asynchronous iterator, as grpc.aio does for its handlers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

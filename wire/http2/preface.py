@@ -4,8 +4,6 @@ Invariant: nothing is written before the protocol is known, because an HTTP/1 cl
 broken response and retry.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import cast

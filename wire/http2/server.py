@@ -4,8 +4,6 @@ Invariants: a handler is cancelled when its call ends, and a request that cannot
 status.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import socket

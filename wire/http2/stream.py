@@ -4,8 +4,6 @@ Invariants: messages are sent in order. The peer's window is extended only as it
 buffers more than its window plus one message.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Final, Protocol

@@ -4,8 +4,6 @@ That core needs 4 MB and its own threads. Invariant: a call returns the response
 call after a lost connection reconnects.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress

@@ -3,8 +3,6 @@
 Invariant: an authenticated connection bypasses this module, so the limits add no cost to it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 from typing import cast

@@ -1,7 +1,5 @@
 """Reads the files of a Terraform module. A file that cannot be parsed matters only if it is needed. Blocking."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Evaluates HCL expressions and type constraints. Pure."""
 
-from __future__ import annotations
-
 import json
 import operator
 import re

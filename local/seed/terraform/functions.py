@@ -3,8 +3,6 @@
 A function raises ValueError where Terraform would also fail, and NotImplementedError for an unsupported use.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from base64 import b64encode

@@ -3,8 +3,6 @@
 A name is evaluated when it is first used. A value that exists only after `terraform apply` is never guessed.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Finds the tables and items in the Terraform files of a seed, and in the modules that they call."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

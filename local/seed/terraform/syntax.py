@@ -1,7 +1,5 @@
 """Parses HCL into blocks and expressions with their line numbers. No other module imports the parser. Pure."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Converts the arguments of `aws_dynamodb_table` into a CreateTable request, as the AWS provider does. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ A type is `str`, `Decimal` or `bool`; a list or dict of types for a tuple or obj
 for `any`; or an exception that explains why the type is unknown.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from decimal import Decimal
 from typing import Any, Final

@@ -4,8 +4,6 @@ A value is None, a bool, a Decimal, a str, a list (Terraform's tuple), a dict (i
 Conversions raise ValueError.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterable

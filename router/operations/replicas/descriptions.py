@@ -1,7 +1,5 @@
 """Builds the parts of a TableDescription that describe the table's other regions."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from dynamo.arns import table_arn

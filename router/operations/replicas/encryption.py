@@ -3,8 +3,6 @@
 Once one member is encrypted, all must be. Each replica uses either a KMS key from its own region or none.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from router.operations.replicas.shared_settings import Key, settings_for

@@ -1,7 +1,5 @@
 """Validates adding and removing replicas, and their overrides. The functions are pure and raise DynamoError."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Any, Final
 

@@ -3,8 +3,6 @@
 `join_settings` is commutative, associative and idempotent, so regions that have exchanged their settings agree.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Converts between a table's own settings and the settings that it shares with its replicas."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from copy import deepcopy
 from typing import Any, Final

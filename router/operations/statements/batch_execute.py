@@ -4,8 +4,6 @@ All statements are prepared before the first one runs, so a retry after a catalo
 SELECT must read one item by its key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any

@@ -3,8 +3,6 @@
 A SELECT of one item by its key takes a fast path, which does not decode the native operation's response.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import orjson

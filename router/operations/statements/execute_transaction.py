@@ -5,8 +5,6 @@ read or written: first the earliest invalid statement, then a cancellation reaso
 match its table.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple, assert_never
 

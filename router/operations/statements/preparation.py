@@ -4,8 +4,6 @@ Errors are reported in DynamoDB's order: the statement's text, its parameters, a
 table's schema.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ A run ends exactly once, with a result or an error. Its reads are sequential, so
 time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any

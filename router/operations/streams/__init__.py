@@ -1,7 +1,5 @@
 """The operations of DynamoDB Streams, by name."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from router.operations.streams.describe import describe_stream, list_streams

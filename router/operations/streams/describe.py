@@ -4,8 +4,6 @@ Both start with a strong catalog read, and shards are fetched from the partition
 finished a shard always finds its children. Shards are sorted by ID, which puts a parent before its children.
 """
 
-from __future__ import annotations
-
 import heapq
 from operator import itemgetter
 from typing import Any

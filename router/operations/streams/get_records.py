@@ -3,8 +3,6 @@
 The next iterator points just past the last record returned, so reading from a lagging replica never skips records.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import islice
 from typing import Any, Final

@@ -3,8 +3,6 @@
 It queries the partition's leader behind a read barrier. Otherwise LATEST could return writes from before the call.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ A stream is reported as missing only after a catalog read that began after the r
 as missing only after all known partitions have reported their children.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final

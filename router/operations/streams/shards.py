@@ -6,8 +6,6 @@ Partitions trim independently, so two rules keep a reader from missing a branch 
 - A child of a split has a ParentShardId only while the other child is listed too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

@@ -4,8 +4,6 @@ Invariant: a slot is proposed only after the previous one is chosen. So of the s
 the last are already chosen.
 """
 
-from __future__ import annotations
-
 from services.global_tables.strong.quorum import Quorum, Trimmed, latest_entries
 from services.global_tables.strong.site import MEMBER_COUNT
 from topology.base.journals import BASE_SLOT

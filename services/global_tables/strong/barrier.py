@@ -4,8 +4,6 @@ Invariant: each read relies on a majority query for the end of the journal that 
 wait together share one query.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The client side of the calls between the members of a strong table. The calls raise DynamoError."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from dynamo.errors import service_unavailable

@@ -1,7 +1,5 @@
 """The implementation of `Site` for routers and workers, which does all I/O of the strong table protocol."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import random

@@ -4,8 +4,6 @@ Invariant: every result is recorded in an entry, even if the write changes nothi
 latest state, and gives retries of the write the same result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Mapping
 
 from services.global_tables.strong.receipts import Receipts

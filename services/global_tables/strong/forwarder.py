@@ -4,8 +4,6 @@ Invariants: a write that may have been applied ends with its result or as UNKNOW
 writes do not wait for large ones. A write that would still be queued at its deadline is rejected immediately.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import deque

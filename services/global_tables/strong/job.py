@@ -3,8 +3,6 @@
 Once a replica has its initial data, only eventually consistent reads, indexes and streams depend on the job.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

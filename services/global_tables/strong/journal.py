@@ -1,7 +1,5 @@
 """Opens, seals and closes journals for the control plane. All functions are idempotent and may raise DynamoError."""
 
-from __future__ import annotations
-
 import asyncio
 
 from services.global_tables.strong.calls import call_acceptor

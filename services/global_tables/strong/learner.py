@@ -4,8 +4,6 @@ Invariants: only chosen entries are merged into the replica. They are merged in 
 stream misses no write. A row's version consists of its entry's slot and the row's position in that entry.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Handles the journal, submit and copy calls from the other members of a strong table."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import Final

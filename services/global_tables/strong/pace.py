@@ -3,8 +3,6 @@
 Rounds are sized to take a quarter of the submission timeout, so a small write never waits long behind large ones.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from services.global_tables.strong.site import BATCH_BYTES_MAX, LARGE_WRITE_BYTES, SUBMISSION_BYTES_MAX

@@ -3,8 +3,6 @@
 This is transparent to operations, which get the results that a partition would return, or REPLICATED_CONFLICT.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from functools import partial

@@ -5,8 +5,6 @@ error, so it never proposes two entries for one slot. No task runs while there a
 expected to finish before its sender's deadline is rejected before it starts.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ Invariant: a request waits for only two of the acceptors. The data in flight to 
 that hangs misses entries, and its journal has gaps.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from typing import Final

@@ -5,8 +5,6 @@ eviction has got (`forgotten`), so the next proposer knows which entries to read
 timestamp is compared only with timestamps from the same region.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Bundles the Paxos roles that one process has for one replica of a strong table."""
 
-from __future__ import annotations
-
 from services.global_tables.strong.ballots import win_ballot
 from services.global_tables.strong.barrier import Barrier
 from services.global_tables.strong.forwarder import Forwarder

@@ -4,8 +4,6 @@ A member's index (`origin_seat` on the wire) is its position among the members, 
 `ballot % MEMBER_COUNT`. All item keys in the protocol use the public hash (services.global_tables.hashes).
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Coroutine, Sequence
 from typing import Any, Final, Protocol

@@ -3,8 +3,6 @@
 Invariant: an entry is trimmed only after two replicas have applied it, so losing any one region loses no write.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Sequence
 from typing import Final
 

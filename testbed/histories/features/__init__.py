@@ -3,8 +3,6 @@
 To add a feature, write a subclass of `Feature` and add it to `FEATURES`. Both kinds of run then include it.
 """
 
-from __future__ import annotations
-
 from testbed.histories.features.base import Feature, FeatureFinding, Step
 from testbed.histories.features.expiry import Expiry
 from testbed.histories.features.function import Function

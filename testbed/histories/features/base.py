@@ -1,7 +1,5 @@
 """The interface of a feature of the shared table: how to enable it, its clients and its check."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import NamedTuple
 

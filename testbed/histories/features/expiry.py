@@ -4,8 +4,6 @@ A region may delete an item based on its own copy of the expiry time, although a
 deletion is wrong only if no region's stream shows it as an expiry, or if the deleted version had not expired yet.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 Delivery is at least once: after a fault, a trigger resumes from its checkpoint, so records may be repeated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import zip_longest
 

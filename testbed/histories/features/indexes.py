@@ -1,7 +1,5 @@
 """Checks that each global index, in every region, contains exactly the items that have its key attribute."""
 
-from __future__ import annotations
-
 from collections import Counter
 from functools import partial
 

@@ -4,8 +4,6 @@ The expected items are derived from the home region's stream. The backup workloa
 no transaction is partially restored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from testbed.histories.features.base import Contents, Feature, FeatureFinding

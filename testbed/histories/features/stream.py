@@ -3,8 +3,6 @@
 Each region has a writer with its own keys, and a consumer that keeps reading during the faults.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from testbed.histories.features.base import Contents, Feature, FeatureFinding, Step

@@ -3,8 +3,6 @@
 The simulation and chaos runs pass in the network, the clocks and randomness, so the same code runs in both.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
