@@ -1,8 +1,8 @@
 """The background work of an encrypted store: rewriting rows, purging old plaintext, and rotating the store's keys.
 
-Driven by node.background.control_loop. No task exists while there is no work. Invariant: a table is reported as purged only
-if, before the purge began, every replica on this node had applied the table's final encryption mark and so could no
-longer write plaintext.
+Driven by node.background.control_loop. No task exists while there is no work. Invariant: a table is reported as purged
+only if, before the purge began, every replica on this node had applied the table's final encryption mark and so could
+no longer write plaintext.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
 """Starts the splits that the catalog has planned, and reports the splits that have happened.
 
-Driven by node.background.control_loop. Invariant: everything is derived from the catalog and from applied entries, so a new
-leader continues where its predecessor stopped.
+Driven by node.background.control_loop. Invariant: everything is derived from the catalog and from applied entries, so a
+new leader continues where its predecessor stopped.
 """
 
 from collections.abc import Iterable, Iterator

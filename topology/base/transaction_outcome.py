@@ -1,8 +1,9 @@
 """Transaction ids, and the rule that derives a transaction's outcome from the votes of its partitions.
 
 Used by the coordinating router (router.transactions), and by leaders that resolve abandoned transactions
-(node.leader.abandoned_transactions). Invariant: each partition votes once, in its log. A transaction commits if and only if all its
-partitions voted yes, at the latest vote time plus one. Every caller therefore computes the same outcome.
+(node.leader.abandoned_transactions). Invariant: each partition votes once, in its log. A transaction commits if and
+only if all its partitions voted yes, at the latest vote time plus one. Every caller therefore computes the same
+outcome.
 """
 
 from collections.abc import Mapping, Sequence
