@@ -1,6 +1,6 @@
 """Finds the victims and partitions of a scenario that can never exist, by playing its faults on a model. Pure.
 
-Called by chaos.scenario. Roles and times vary between runs, so a fault is refused only if it fails in every rehearsal.
+Called by the scenario loader. Roles and times vary, so a fault is refused only if it fails in every rehearsal.
 """
 
 import random

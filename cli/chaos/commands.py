@@ -20,7 +20,7 @@ import typer
 from rich.markup import escape
 
 from chaos import result as results
-from chaos import scenario as scenarios
+from chaos import scenario_loader
 from chaos.faults.registry import descriptions
 from chaos.injection import FaultServiceClients
 from chaos.rehearsal import StartingCluster
@@ -29,7 +29,8 @@ from chaos.report.titles import error_title
 from chaos.result import RunResult
 from chaos.runner import Run
 from chaos.saved import ResultNotSaved, RunFolder
-from chaos.scenario import Scenario, ScenarioError
+from chaos.scenario import Scenario
+from chaos.scenario_loader import ScenarioError
 from chaos.targets.base import Target
 from chaos.targets.compose import ComposeTarget
 from chaos.targets.local import LocalTarget
@@ -72,7 +73,7 @@ def list_scenarios(as_json: JsonOption = False) -> None:
 
     Example: trizone chaos list
     """
-    built_in = [scenarios.load_file(scenarios.FOLDER / f"{name}.yaml") for name in scenarios.names()]
+    built_in = [scenario_loader.load_file(scenario_loader.FOLDER / f"{name}.yaml") for name in scenario_loader.names()]
     kinds = descriptions(with_aliases=as_json)
     if as_json:
         rows = [{"name": one.name, "seconds": one.seconds, "about": one.about} for one in built_in]
@@ -94,7 +95,7 @@ ScenarioArgument = Annotated[
     typer.Argument(
         metavar="NAME|FILE",
         help="Name of a built-in scenario, or path of a scenario file.",
-        autocompletion=completer_for(lambda _: scenarios.names()),
+        autocompletion=completer_for(lambda _: scenario_loader.names()),
     ),
 ]
 ProgramArgument = Annotated[list[str] | None, typer.Argument(metavar="[-- COMMAND]", help="Application to test.")]
@@ -298,11 +299,11 @@ def _show_added_nodes(found: RunResult, print_line: Callable[[str], None]) -> No
 
 def _scenario(what: str, cluster: StartingCluster | None) -> Scenario:
     """Load a built-in scenario by name, or a scenario file by path. Raises CommandError."""
-    path = Path(what) if what.endswith((".yaml", ".yml")) or "/" in what else scenarios.FOLDER / f"{what}.yaml"
+    path = Path(what) if what.endswith((".yaml", ".yml")) or "/" in what else scenario_loader.FOLDER / f"{what}.yaml"
     try:
-        return scenarios.load_file(path, cluster)
+        return scenario_loader.load_file(path, cluster)
     except FileNotFoundError:
-        raise unknown_choice(f"scenario {what!r} not found", what, scenarios.names()) from None
+        raise unknown_choice(f"scenario {what!r} not found", what, scenario_loader.names()) from None
     except OSError as error:
         hint = "pass the name of a built-in scenario or the path of a YAML file"
         raise CommandError(f"{path}: {error.strerror}", hint=hint, exit_code=EXIT_USAGE) from error

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from refusals import refusal
 
-from chaos import scenario, victims
+from chaos import scenario_loader, victims
 from chaos.faults.base import FaultState
 from chaos.faults.containers import Disconnect
 from chaos.targets.base import NotSupported
@@ -75,8 +75,8 @@ def test_local_target_cannot_disconnect_an_az(tmp_path: Path) -> None:
 
 
 def test_scenario_that_needs_containers_is_refused_for_local_processes() -> None:
-    assert scenario.load_file(scenario.FOLDER / "disconnect-az.yaml").needs_containers
-    assert not scenario.load_file(scenario.FOLDER / "kill-leader.yaml").needs_containers
+    assert scenario_loader.load_file(scenario_loader.FOLDER / "disconnect-az.yaml").needs_containers
+    assert not scenario_loader.load_file(scenario_loader.FOLDER / "kill-leader.yaml").needs_containers
     found = refusal(commands.run, "disconnect-az", seed=1)
     assert found.code == EXIT_USAGE
     assert "disconnect-az --against compose" in found.error.hint

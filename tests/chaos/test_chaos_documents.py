@@ -5,8 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from chaos import scenario, victims
+from chaos import scenario_loader, victims
 from chaos.faults.registry import CANONICAL
+from chaos.scenario import Scenario
 from scripts import generate_chaos_page
 
 pytestmark = pytest.mark.unit
@@ -18,7 +19,7 @@ PLACEHOLDERS = {"NAME", "my-own", "my-own.yaml"}
 
 
 def test_every_scenario_named_in_the_docs_exists() -> None:
-    known = set(scenario.names()) | PLACEHOLDERS
+    known = set(scenario_loader.names()) | PLACEHOLDERS
     named = {
         (document.name, name)
         for document in DOCUMENTS
@@ -34,11 +35,11 @@ def test_readme_shows_the_measured_write_outages() -> None:
         assert row in generate_chaos_page.README.read_text(encoding="utf-8").splitlines()
 
 
-def example_scenario(name: str) -> scenario.Scenario:
+def example_scenario(name: str) -> Scenario:
     text = "\n".join(page.read_text(encoding="utf-8") for page in sorted((ROOT / "docs" / "chaos").glob("*.md")))
     example = re.search(rf"```yaml\n(name: {name}\n.*?)```", text, re.DOTALL)
     assert example is not None
-    return scenario.load(example[1], "docs/chaos")
+    return scenario_loader.load(example[1], "docs/chaos")
 
 
 @pytest.mark.parametrize("name", ["my-own", "replace-a-node", "hot-and-split", "bad-day"])
@@ -47,9 +48,9 @@ def test_documented_example_scenario_loads(name: str) -> None:
 
 
 def test_every_fault_type_appears_in_a_bundled_or_example_scenario() -> None:
-    loaded = [scenario.load_file(scenario.FOLDER / f"{name}.yaml") for name in scenario.names()]
+    loaded = [scenario_loader.load_file(scenario_loader.FOLDER / f"{name}.yaml") for name in scenario_loader.names()]
     assert len(loaded) >= 12
-    assert set(scenario.names()) >= {"az-flapping-then-second-node", "az-lost-and-back", "az-lost-during-deploy"}
+    assert set(scenario_loader.names()) >= {"az-flapping-then-second-node", "az-lost-and-back", "az-lost-during-deploy"}
     faults = [fault for source in (*loaded, example_scenario("bad-day")) for fault in source.faults]
     used = {name for fault in faults for name in fault_names(fault)}
     assert used == set(CANONICAL), "scenarios must show every fault, under its canonical name"

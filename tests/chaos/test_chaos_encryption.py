@@ -9,7 +9,7 @@ from in_process_cli import run_trizone
 from table_builder import create_table
 
 from chaos import result as results
-from chaos import scenario
+from chaos import scenario_loader
 from chaos.clients.placement import find_partition, keys_for_partitions
 from runtime import root_key
 from testbed.harness.cluster import LocalCluster, processes_below
@@ -44,7 +44,7 @@ def test_encryption_key_changes_finish_although_processes_are_killed(
 ) -> None:
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     monkeypatch.setenv(root_key.VARIABLE, str(tmp_path / "users.key"))
-    short = yaml.safe_load((scenario.FOLDER / "key-changes.yaml").read_text())
+    short = yaml.safe_load((scenario_loader.FOLDER / "key-changes.yaml").read_text())
     short |= {"seconds": 7, "faults": FAULTS, "expect": {}}
     short["workload"]["encryption"]["pause_ms"] = 300
     del short["workload"]["probes"]

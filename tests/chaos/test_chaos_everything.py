@@ -7,11 +7,11 @@ import yaml
 from in_process_cli import run_trizone
 
 from chaos import result as results
-from chaos import scenario
+from chaos import scenario_loader
 from testbed.harness.cluster import processes_below
 from testbed.histories.features import FEATURES
 
-FILE = scenario.FOLDER / "everything-at-once.yaml"
+FILE = scenario_loader.FOLDER / "everything-at-once.yaml"
 FAULTS = [
     {"fault": "kill", "victim": "any leader", "at": 1, "for": 2},
     {"fault": "split", "partition": 2, "at": 1.5},
@@ -24,8 +24,10 @@ FAULTS = [
 @pytest.mark.unit
 @pytest.mark.parametrize("workload", ["regions", "backups"])
 def test_all_features_scenario_requires_the_regions_and_backups_workloads(workload: str) -> None:
-    with pytest.raises(scenario.ScenarioError, match="requires `regions:` and `backups:`"):
-        scenario.load(FILE.read_text().replace(f"  {workload}: {{c", "  #").replace(f"  {workload}: {{e", "  #"), "it")
+    with pytest.raises(scenario_loader.ScenarioError, match="requires `regions:` and `backups:`"):
+        scenario_loader.load(
+            FILE.read_text().replace(f"  {workload}: {{c", "  #").replace(f"  {workload}: {{e", "  #"), "it"
+        )
 
 
 @pytest.mark.rotating("chaos", "cli/chaos", "testbed/histories")

@@ -11,7 +11,8 @@ import pytest
 from chaos.arena import RunArena
 from chaos.executor import Executor
 from chaos.faults.base import Arena, ChaosFault, FaultState, Steps
-from chaos.scenario import Scenario, load
+from chaos.scenario import Scenario
+from chaos.scenario_loader import load
 from chaos.schedule import PlannedFault, plan
 from chaos.spans import Span
 from chaos.targets.base import TargetError

@@ -14,7 +14,7 @@ from chaos.faults.machine import HEADROOM_BYTES
 from chaos.faults.registry import FAULTS
 from chaos.monitor import Monitor
 from chaos.runner import Run
-from chaos.scenario import load
+from chaos.scenario_loader import load
 from chaos.targets.base import TargetError
 from chaos.targets.local import LocalTarget
 from chaos.targets.roster import Member

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from chaos import scenario
+from chaos import scenario_loader
 from chaos.arena import RunArena
 from chaos.clients.log import CallOutcome, Operation
 from chaos.faults.base import FaultState, Steps
@@ -40,8 +40,8 @@ ADD = "  - {fault: add_node, at: 1}\n"
     ],
 )
 def test_invalid_membership_step_is_refused_with_its_line_number(steps: str, line: int, reason: str) -> None:
-    with pytest.raises(scenario.ScenarioError) as caught:
-        scenario.load(HEAD + steps, "mine.yaml")
+    with pytest.raises(scenario_loader.ScenarioError) as caught:
+        scenario_loader.load(HEAD + steps, "mine.yaml")
     (problem,) = caught.value.problems
     assert problem.line == line
     assert reason in problem.reason

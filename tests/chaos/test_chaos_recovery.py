@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from chaos import scenario
+from chaos import scenario_loader
 from chaos.runner import Run
 from chaos.targets.base import LAG_ENTRIES_MAX, lagging_replicas
 from local.status.cluster_status import ClusterStatus, PartitionRow, ReplicaRow
@@ -46,7 +46,13 @@ def test_recovery_is_not_timed_if_the_schedule_ended_while_waiting_for_a_later_f
 ) -> None:
     healthy, roster = status(committed=1, applied=1), SimpleNamespace(layout=Catalog())
     target: Any = SimpleNamespace(kind="fake", members=(), roster=roster, status=lambda: healthy)
-    run = Run(scenario.load_file(scenario.FOLDER / "az-lost-and-back.yaml"), 1, target, tmp_path, command="again")
+    run = Run(
+        scenario_loader.load_file(scenario_loader.FOLDER / "az-lost-and-back.yaml"),
+        1,
+        target,
+        tmp_path,
+        command="again",
+    )
     run._executor.missed.append("the application exited early")
     run._arena.begin(time.monotonic() - 100)
     run._await_converged(healed_s)

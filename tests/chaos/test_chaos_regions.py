@@ -7,7 +7,7 @@ import pytest
 from in_process_cli import run_trizone
 
 from chaos import result as results
-from chaos import scenario
+from chaos import scenario_loader
 from chaos.region_lag import Beat, Outage, behind_ms, check_outages, still_behind
 from chaos.report import render
 from chaos.result import RegionLag
@@ -43,8 +43,8 @@ def lag_sample(source: str, target: str, seen: int, *, is_answered: bool = True)
     ],
 )
 def test_invalid_region_scenario_is_refused(old: str, new: str, reason: str) -> None:
-    with pytest.raises(scenario.ScenarioError, match=reason):
-        scenario.load(SHORT.replace(old, new), "short")
+    with pytest.raises(scenario_loader.ScenarioError, match=reason):
+        scenario_loader.load(SHORT.replace(old, new), "short")
 
 
 @pytest.mark.unit

@@ -15,7 +15,7 @@ import pytest
 from typer.testing import CliRunner
 
 from chaos import result as results
-from chaos import scenario as scenarios
+from chaos import scenario_loader
 from chaos.injection import FaultServiceClients
 from chaos.result import RunResult
 from chaos.runner import Run
@@ -57,7 +57,7 @@ expect:
 
 
 def run_scenario(tmp_path: Path, text: str, seed: int = 7, *, secure: bool = False) -> tuple[RunResult, Path]:
-    scenario = scenarios.load(text, "short.yaml")
+    scenario = scenario_loader.load(text, "short.yaml")
     target = LocalTarget(tmp_path / "cluster", settings=settings_of(scenario), secure=secure)
     directory = tmp_path / "report"
     run = Run(scenario, seed, target, directory, command="trizone chaos run short", rules=FaultServiceClients(target))
@@ -95,7 +95,7 @@ faults:
 
 
 def test_replicas_are_compared_on_a_node_that_was_slow_and_has_no_router_in_its_az(tmp_path: Path) -> None:
-    scenario = scenarios.load(SLOW_UNTIL_THE_END, "short.yaml")
+    scenario = scenario_loader.load(SLOW_UNTIL_THE_END, "short.yaml")
     target = LocalTarget(tmp_path / "cluster", routers=2, settings=settings_of(scenario))
     found = Run(scenario, 7, target, tmp_path / "report", command="", rules=FaultServiceClients(target)).run()
     assert found.passed, found.verdicts

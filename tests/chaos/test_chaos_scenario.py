@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from chaos import scenario
+from chaos import scenario_loader
 from chaos.faults.registry import FAULTS
-from chaos.scenario import ScenarioError
+from chaos.scenario_loader import ScenarioError
 from chaos.targets.compose import ComposeTarget
 from testbed.harness.settings import settings_text
 from topology.settings.cluster import load_settings
@@ -40,12 +40,12 @@ expect:
 
 def problems(text: str) -> list[str]:
     with pytest.raises(ScenarioError) as caught:
-        scenario.load(text, "mine.yaml")
+        scenario_loader.load(text, "mine.yaml")
     return str(caught.value).splitlines()
 
 
 def test_valid_scenario_loads_with_defaults() -> None:
-    found = scenario.load(VALID, "mine.yaml")
+    found = scenario_loader.load(VALID, "mine.yaml")
     assert [type(fault).__name__ for fault in found.faults] == ["kill", "pause"]
     assert found.workload.registers is not None
     assert found.workload.registers.clients == 8
@@ -152,7 +152,7 @@ def test_fault_that_can_never_be_injected_is_refused_with_its_line_number(faults
     ],
 )
 def test_fault_that_can_be_injected_in_some_runs_is_accepted(faults: list[str]) -> None:
-    assert len(scenario.load(with_faults(*faults), "mine.yaml").faults) == len(faults)
+    assert len(scenario_loader.load(with_faults(*faults), "mine.yaml").faults) == len(faults)
 
 
 def test_invalid_or_empty_yaml_is_refused() -> None:
@@ -160,9 +160,9 @@ def test_invalid_or_empty_yaml_is_refused() -> None:
     assert problems("") == ["mine.yaml:1: expected a mapping of name, about, seconds, workload, faults, expect"]
 
 
-@pytest.mark.parametrize("name", scenario.names())
+@pytest.mark.parametrize("name", scenario_loader.names())
 def test_shipped_scenario_loads_and_is_named_after_its_file(name: str) -> None:
-    found = scenario.load_file(scenario.FOLDER / f"{name}.yaml")
+    found = scenario_loader.load_file(scenario_loader.FOLDER / f"{name}.yaml")
     assert found.name == name
     assert found.faults
 

@@ -4,10 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from chaos import expect, metrics, scenario
+from chaos import expect, metrics, scenario_loader
 from chaos.clients.log import CallOutcome, Operation
 from chaos.clients.session import HOT
 from chaos.result import FaultSpan, Split
+from chaos.scenario import Expectations
 from chaos.splits import HotThrottling, SplitLog, hot_throttling, with_throttling
 from wire import catalog_pb2 as pb
 
@@ -32,8 +33,8 @@ def hot_write(at_s, *, is_throttled):
     ],
 )
 def test_invalid_partition_split_scenario_is_refused(text, reason):
-    with pytest.raises(scenario.ScenarioError, match=reason):
-        scenario.load(HEAD + text, "it.yaml")
+    with pytest.raises(scenario_loader.ScenarioError, match=reason):
+        scenario_loader.load(HEAD + text, "it.yaml")
 
 
 def test_split_log_records_each_split_once_and_tracks_partition_ancestry():
@@ -79,7 +80,7 @@ def test_throttling_is_measured_before_and_after_a_hot_partition_split():
     ],
 )
 def test_split_scenario_passes_only_if_the_split_relieves_throttling(measured, missed):
-    wanted = scenario.Expectations(throttled_percent_after_split=2)
+    wanted = Expectations(throttled_percent_after_split=2)
     evaluated = expect.evaluate(wanted, expect.Measurements(converged_s=0, hot_writes=measured))
     assert [expectation.category for expectation in evaluated if not expectation.held] == missed
 

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 from refusals import refusal
 
-from chaos import scenario
+from chaos import scenario_loader
 from chaos.runner import Run
 from chaos.saved import RunFolder
-from chaos.scenario import ScenarioError
+from chaos.scenario_loader import ScenarioError
 from chaos.targets.base import TargetError
 from cli.chaos.commands import run as run_command
 from cli.chaos.commands import show_report
@@ -36,9 +36,9 @@ def test_a_scenario_that_needs_local_processes_is_refused_for_containers(name: s
 
 def test_scenario_with_a_network_disconnect_requires_containers() -> None:
     mixed = SCENARIO + "  - {fault: mix, at: 2, for: 1, of: [{fault: disconnect, victim: any az}]}\n"
-    assert scenario.load(mixed, "mine.yaml").needs_containers
+    assert scenario_loader.load(mixed, "mine.yaml").needs_containers
     with pytest.raises(ScenarioError, match="cannot combine faults"):
-        scenario.load(mixed + "  - {fault: disk_full, victim: any node, at: 3, for: 1}\n", "mine.yaml")
+        scenario_loader.load(mixed + "  - {fault: disk_full, victim: any node, at: 3, for: 1}\n", "mine.yaml")
 
 
 @pytest.mark.parametrize(
@@ -53,16 +53,16 @@ def test_scenario_with_a_network_disconnect_requires_containers() -> None:
 )
 def test_invalid_fault_target_in_a_scenario_is_reported_with_its_line_number(line: str, expected: str) -> None:
     with pytest.raises(ScenarioError) as caught:
-        scenario.load(f"{SCENARIO}  - {line}\n", "mine.yaml")
+        scenario_loader.load(f"{SCENARIO}  - {line}\n", "mine.yaml")
     assert str(caught.value).startswith("mine.yaml:7: ")
     assert expected in str(caught.value)
 
 
 def test_settings_are_checked_before_a_cluster_is_started() -> None:
     with pytest.raises(ScenarioError) as caught:
-        scenario.load(f"{SCENARIO}settings:\n  partitions:\n    count: many\n", "mine.yaml")
+        scenario_loader.load(f"{SCENARIO}settings:\n  partitions:\n    count: many\n", "mine.yaml")
     assert str(caught.value).startswith("mine.yaml:9: settings.partitions.count: ")
-    scenario.load(f"{SCENARIO}settings: {{partitions: {{count: 2}}}}\n", "mine.yaml")
+    scenario_loader.load(f"{SCENARIO}settings: {{partitions: {{count: 2}}}}\n", "mine.yaml")
 
 
 def test_unreadable_or_binary_scenario_file_is_refused(tmp_path: Path) -> None:
@@ -101,7 +101,7 @@ class UnstartableTarget:
 
 
 def test_reused_report_directory_drops_the_logs_of_the_previous_run(tmp_path: Path) -> None:
-    loaded = scenario.load(SCENARIO, "mine.yaml")
+    loaded = scenario_loader.load(SCENARIO, "mine.yaml")
 
     def run_scenario(log_names: list[str]) -> None:
         run = Run(loaded, 1, UnstartableTarget(), tmp_path, command="again")  # type: ignore[arg-type]

@@ -9,8 +9,9 @@ from typing import Any
 
 import pytest
 
-from chaos import scenario, victims
+from chaos import scenario_loader, victims
 from chaos.faults.base import FaultState
+from chaos.scenario import Scenario
 from chaos.targets.roster import Member
 from local.control.cluster import STALL_START_S
 from local.control.faults import effect_of
@@ -27,9 +28,9 @@ NODES, ROUTERS = {"n1": "az-a", "n2": "az-b", "n3": "az-c"}, {"r1": "az-a"}
 MEMBERS = [Member(name, az, name in ROUTERS) for name, az in (NODES | ROUTERS).items()]
 
 
-def load(fault: dict[str, Any], *workloads: str) -> scenario.Scenario:
+def load(fault: dict[str, Any], *workloads: str) -> Scenario:
     document = {"name": "a", "about": "One fault.", "seconds": 1, "workload": dict.fromkeys(workloads)}
-    return scenario.load(json.dumps(document | {"faults": [{"at": 0, "for": 1, **fault}]}), "a.yaml")
+    return scenario_loader.load(json.dumps(document | {"faults": [{"at": 0, "for": 1, **fault}]}), "a.yaml")
 
 
 def in_scenario(fault: str, **given: Any) -> tuple[RulesByNode, FaultState]:
@@ -115,7 +116,7 @@ def test_invalid_fault_gets_the_same_error_wherever_it_is_defined(given: dict[st
     with pytest.raises(InvalidFault, match=message):
         from_table(**given)
     for fault in (given, {"fault": "mix", "of": [given]}):
-        with pytest.raises(scenario.ScenarioError, match=message):
+        with pytest.raises(scenario_loader.ScenarioError, match=message):
             load(fault)
 
 
@@ -128,7 +129,7 @@ def test_invalid_fault_gets_the_same_error_wherever_it_is_defined(given: dict[st
     ],
 )
 def test_scenario_with_an_unsuitable_request_fault_is_refused(given: dict[str, Any], message: str) -> None:
-    with pytest.raises(scenario.ScenarioError, match=message):
+    with pytest.raises(scenario_loader.ScenarioError, match=message):
         load({"fault": "request", **given}, "tables", "backups", "transfers")
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from chaos import scenario
+from chaos import scenario_loader
 from deploy.docker import EngineError, compose_command, reason_without_engine, run
 from deploy.image import ROOT, cache_folder, source_files
 from deploy.support import ensure_support_images
@@ -224,7 +224,7 @@ def test_chaos_tool_includes_the_docker_compose_scenarios() -> None:
     command = [sys.executable, "-m", "trizone_server", "chaos", "run", "no-such-scenario", "--against", "compose"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=60)
     assert "scenario 'no-such-scenario' not found" in done.stderr
-    assert set(SCENARIOS) <= set(scenario.names())
+    assert set(SCENARIOS) <= set(scenario_loader.names())
 
 
 def test_foreground_dockerd_script_reports_that_docker_is_not_installed(tmp_path: Path) -> None:

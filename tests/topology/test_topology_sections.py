@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from chaos import scenario
+from chaos import scenario_loader
 from load import workload
 from topology.settings.cluster import load_settings
 from topology.settings.values import Section, coerce
@@ -45,7 +45,7 @@ expect:
 FILES: list[object] = [
     pytest.param(lambda data: load_settings(data, "f"), SETTINGS, id="cluster.yaml"),
     pytest.param(lambda data: workload.load(data, "f"), WORKLOAD, id="a workload"),
-    pytest.param(lambda data: scenario.load(data, "f"), SCENARIO, id="a scenario"),
+    pytest.param(lambda data: scenario_loader.load(data, "f"), SCENARIO, id="a scenario"),
 ]
 Load = Callable[[str | bytes], Section]
 
