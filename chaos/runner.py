@@ -32,7 +32,8 @@ from chaos.scenario import SECONDS_MAX, Scenario
 from chaos.schedule import plan
 from chaos.splits import hot_throttling, with_throttling
 from chaos.staleness import by_zone
-from chaos.targets.base import Target, TargetError, lagging_replicas
+from chaos.targets.base import Target, TargetError
+from chaos.targets.health import unhealthy_reason
 from chaos.targets.local import LocalTarget
 from chaos.targets.running import RunningTarget
 from chaos.traffic.application import Application
@@ -42,8 +43,6 @@ from router.http.authorization import DEFAULT_REGION
 from runtime.plurals import counted
 from testbed.harness.machine_watch import MachineWatch
 from testbed.reports.machine_load import MachineLoad
-from topology.placement.nodes import state_name
-from topology.placement.splits import has_plans
 
 HEALTHY_TIMEOUT_S = 60.0
 # How long the load runs before the schedule's clock starts, to warm up caches and connections.
@@ -57,6 +56,8 @@ RECOVERY_UNWATCHED_S_MAX = 0.5
 # Leadership counts as stable after this long without a change. Nodes start a leadership transfer sooner than this.
 SETTLED_S = 2.5
 SETTLED_TIMEOUT_S = 20.0
+# A node logs this event when a replica's rebuild starts. The convergence check ensures that it also finishes.
+REBUILT_EVENT = "replica_rebuilding"
 
 
 class _ApplicationExited(Exception):
@@ -438,31 +439,6 @@ class Run:
         return {
             number: self._monitor.led_at(frozenset(span.victims), span.began_s) for number, span in enumerate(spans)
         }
-
-
-def unhealthy_reason(target: Target, goals: dict[int, int] | None = None) -> str:
-    """Return why the cluster is not yet healthy, or "" if all processes are up and all replicas have caught up."""
-    down = [member.name for member in target.members if not target.is_running(member.name)]
-    if down:
-        return f"not running: {', '.join(down)}"
-    status = target.status()
-    late = [f"{node} in partition {partition}" for node, partition in lagging_replicas(status, goals)]
-    if not status.is_led:
-        return "a partition has no leader"
-    layout = target.roster.layout
-    if changing := [f"{one.id} is {state}" for one in layout.nodes if (state := state_name(layout, one)) != "active"]:
-        return ", ".join(changing)
-    if has_plans(layout):
-        return "a partition is being split"
-    routers = sum(member.is_router for member in target.members)
-    apart = [node.id for node in status.nodes if len(node.peers) < len(status.nodes) - 1 or node.routers < routers]
-    if apart:
-        return f"not connected to all other processes: {', '.join(apart)}"
-    return f"lagging: {', '.join(late)}" if late else ""
-
-
-# A node logs this event when a replica's rebuild starts. The convergence check ensures that it also finishes.
-REBUILT_EVENT = "replica_rebuilding"
 
 
 def _describe(target: Target) -> Cluster:

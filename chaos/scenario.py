@@ -14,7 +14,6 @@ from topology.settings.values import Section
 
 SECONDS_MAX = 3600
 
-
 Count = Annotated[int, Field(ge=1, le=1000)]
 Rate = Annotated[float, Field(ge=0, le=2000)]
 ThinkMs = Annotated[float, Field(ge=0, le=60_000)]

@@ -18,8 +18,8 @@ import uvloop
 
 from chaos.clients.session import TABLE
 from chaos.load import make_table
-from chaos.runner import unhealthy_reason
 from chaos.targets.base import TargetError
+from chaos.targets.health import unhealthy_reason
 from chaos.targets.local import LocalTarget
 from cli.interrupts import raise_on_interrupt
 from cli.safe_interrupt import interrupt

@@ -10,7 +10,8 @@ from pathlib import Path
 from typing import ClassVar, Literal
 
 from chaos.faults.base import Arena, ChaosFault, FaultState, Steps, Victim, nodes_only
-from chaos.targets.base import TargetError, has_caught_up
+from chaos.targets.base import TargetError
+from chaos.targets.health import has_caught_up
 from runtime.plurals import counted
 
 RUN_BYTES = 16

@@ -3,7 +3,7 @@
 from typing import ClassVar, Literal
 
 from chaos.faults.base import Arena, ChaosFault, FaultState, Steps, Victim, on_each, running_only
-from chaos.targets.base import has_caught_up
+from chaos.targets.health import has_caught_up
 
 CATCH_UP_TIMEOUT_S = 60.0
 

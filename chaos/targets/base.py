@@ -13,11 +13,6 @@ from chaos.targets.roster import Member, Roster
 from local.clients.status_probe import PROBE_TIMEOUT_S
 from local.status.cluster_status import ClusterStatus
 
-# The lag that still counts as caught up. Under load, the newest entries are always in flight.
-LAG_ENTRIES_MAX = 50
-# The roles of a healthy replica. A replica that is learning, rebuilding or installing a snapshot has another role.
-ORDINARY_ROLES = frozenset(("leader", "follower"))
-
 
 class TargetError(Exception):
     """An operation on the target failed. The message explains why to the user."""
@@ -144,31 +139,3 @@ class Target(Protocol):
 
     def data_directory(self) -> Path:
         """Return the directory that leads to the fault token (runtime.fault_token)."""
-
-
-def lagging_replicas(status: ClusterStatus, goals: dict[int, int] | None = None) -> list[tuple[str, int]]:
-    """Return the (node, partition) of every replica that lags, or is neither a leader nor a follower.
-
-    `goals` has the log index that each partition's replicas must have applied, however small their lag is. A partition
-    that has a leader but no goal yet gets its current commit index.
-    """
-    if goals is not None:
-        for partition in status.partitions:
-            if partition.leader:
-                goals.setdefault(partition.id, max(replica.commit_index or 0 for replica in partition.replicas))
-    return [
-        (replica.node, partition.id)
-        for partition in status.partitions
-        for replica in partition.replicas
-        if replica.lag is None
-        or replica.lag > LAG_ENTRIES_MAX
-        or replica.role not in ORDINARY_ROLES
-        or (replica.applied_index or 0) < (goals or {}).get(partition.id, 0)
-    ]
-
-
-def has_caught_up(target: Target, node: str) -> bool:
-    """Whether the node is up, none of its replicas lags, and every partition has a leader."""
-    status = target.status()
-    is_up = any(row.id == node and row.up for row in status.nodes)
-    return is_up and status.is_led and all(name != node for name, _ in lagging_replicas(status))

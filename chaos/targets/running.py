@@ -12,7 +12,8 @@ from contextlib import ExitStack, closing, suppress
 from fnmatch import fnmatchcase
 from pathlib import Path
 
-from chaos.targets.base import LAG_ENTRIES_MAX, ProcessExit, TargetError
+from chaos.targets.base import ProcessExit, TargetError
+from chaos.targets.health import LAG_ENTRIES_MAX
 from chaos.targets.local import LocalTarget
 from local.base.signals import StopRequests
 from local.clients.dynamo_client import DynamoClient

@@ -9,7 +9,7 @@ import pytest
 
 from chaos import scenario_loader
 from chaos.runner import Run
-from chaos.targets.base import LAG_ENTRIES_MAX, lagging_replicas
+from chaos.targets.health import LAG_ENTRIES_MAX, lagging_replicas
 from local.status.cluster_status import ClusterStatus, PartitionRow, ReplicaRow
 from wire.catalog_pb2 import Catalog
 

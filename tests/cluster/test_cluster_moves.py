@@ -9,7 +9,7 @@ from in_process_cli import run_on
 from refusals import refusal
 from table_builder import create_table
 
-from chaos.targets.base import LAG_ENTRIES_MAX
+from chaos.targets.health import LAG_ENTRIES_MAX
 from node.storage import keyspace
 from node.storage.rocks import RocksStore
 from replication.log.group_records import retired_groups, stored_groups
