@@ -11,7 +11,7 @@ from typing import Any
 from local.clients.cache_nodes import CacheNodeResponse
 from local.clients.status_probe import NodeResponse, RouterResponse
 from local.data_dir.member_record import local_nodes
-from topology.catalog.state_machine import bootstrap_catalog
+from topology.catalog.founding import bootstrap_catalog
 from topology.placement import balance
 from topology.placement.partition_tree import PartitionRange, family_of
 from topology.settings.cluster import ClusterSettings

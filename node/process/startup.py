@@ -29,7 +29,7 @@ from runtime.clock import SystemClock
 from runtime.files import is_empty
 from runtime.root_key import RootKeyUnavailable, open_root_key
 from runtime.stopping import exiting_without
-from topology.catalog.state_machine import bootstrap_catalog
+from topology.catalog.founding import bootstrap_catalog
 
 log = logs.get_logger()
 

@@ -63,7 +63,7 @@ from runtime.machine import this_machine
 from runtime.pacing import Pacer
 from runtime.root_key import RootKeyUnavailable
 from runtime.tasks import TaskOwner
-from topology.catalog.state_machine import bootstrap_catalog
+from topology.catalog.founding import bootstrap_catalog
 from wire import replication_pb2, services
 from wire.data_pb2 import RelayFrame
 from wire.http2.server import PipeServer

@@ -31,7 +31,7 @@ from simulation.network.pipes import Pipes
 from simulation.safety.checks import Checks
 from simulation.safety.transactions import locked_items
 from topology.catalog.encryption import is_encrypting
-from topology.catalog.state_machine import bootstrap_catalog
+from topology.catalog.founding import bootstrap_catalog
 from topology.settings.cluster import ClusterSettings, StreamSettings
 from wire import catalog_pb2
 

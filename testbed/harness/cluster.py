@@ -50,7 +50,7 @@ from testbed.harness.settings import (
     with_security,
 )
 from testbed.harness.waiting import wait_until
-from topology.catalog.state_machine import bootstrap_catalog
+from topology.catalog.founding import bootstrap_catalog
 from topology.settings.certificates import operator_certificates
 from topology.settings.cluster import ClusterSettings
 from wire import catalog_pb2, data_pb2

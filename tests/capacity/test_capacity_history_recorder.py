@@ -14,7 +14,7 @@ from runtime.tasks import TaskOwner
 from services.capacity.history import read_keys, read_minutes, save_now
 from services.capacity.recorder import LAST_SAVE_S_MAX, Recorder
 from services.capacity.tallies import account_table
-from topology.catalog.state_machine import bootstrap_catalog
+from topology.catalog.founding import bootstrap_catalog
 from topology.catalog.tables import CAPACITY_TABLE, SYSTEM_REGION
 from topology.settings.cluster import load_settings
 from wire import catalog_pb2 as pb

@@ -25,7 +25,7 @@ from local.status.text import advice_lines, move_lines, next_lines, process_tabl
 from local.supervision.leader_waits import HAND_OVER_TIMEOUT_S, await_preferred_leaders
 from router.routing.partition_map import PartitionMap
 from runtime.clock import ManualClock
-from topology.catalog.state_machine import bootstrap_catalog
+from topology.catalog.founding import bootstrap_catalog
 from topology.placement import nodes
 from topology.settings.cluster import load_settings
 from topology.status.node_progress import moves_in_progress, routes

@@ -8,7 +8,8 @@ from node.background.lifecycle import entries_for
 from node.encryption import steps
 from node.encryption.steps import is_involved
 from node.machine.entries import ENCRYPTION_ENTRY_VERSION
-from topology.catalog.state_machine import CatalogState, bootstrap_catalog
+from topology.catalog.founding import bootstrap_catalog
+from topology.catalog.state_machine import CatalogState
 from topology.catalog.tables import CAPACITY_TABLE, SYSTEM_REGION, tables_of
 from topology.settings.cluster import load_settings
 from wire import catalog_pb2 as pb

@@ -23,7 +23,8 @@ from router.routing.pending import Failure, Pending
 from runtime.clock import ManualClock
 from services.cloudwatch.feature import CLOUDWATCH
 from services.triggers.feature import TRIGGERS
-from topology.catalog.state_machine import CatalogState, bootstrap_catalog
+from topology.catalog.founding import bootstrap_catalog
+from topology.catalog.state_machine import CatalogState
 from topology.settings.capacity import CapacitySettings
 from topology.settings.cluster import load_settings
 from wire import catalog_pb2 as pb

@@ -2,8 +2,9 @@
 
 from collections import Counter
 
+from topology.catalog.founding import bootstrap_catalog
 from topology.catalog.records import CatalogRecords
-from topology.catalog.state_machine import CatalogState, bootstrap_catalog
+from topology.catalog.state_machine import CatalogState
 from topology.placement import balance, nodes
 from topology.settings.cluster import ClusterSettings
 from wire import catalog_pb2 as pb

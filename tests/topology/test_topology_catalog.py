@@ -10,7 +10,8 @@ from hypothesis import strategies as st
 from property_tests import examples
 
 from topology.base.tunables import Name, effective_value
-from topology.catalog.state_machine import CatalogState, bootstrap_catalog
+from topology.catalog.founding import bootstrap_catalog
+from topology.catalog.state_machine import CatalogState
 from topology.placement.splits import ring_of
 from topology.settings.cluster import ClusterSettings, load_settings
 from wire import catalog_pb2 as pb

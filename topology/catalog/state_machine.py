@@ -11,18 +11,16 @@ from collections.abc import Callable
 from google.protobuf.message import DecodeError
 
 from topology.base import tunables
-from topology.base.ring import HASH_BYTES, initial_boundaries
 from topology.catalog import encryption, global_tables, reset, table_changes, throttling
-from topology.catalog.founding_checks import is_complete
+from topology.catalog.founding import is_complete
 from topology.catalog.records import CatalogRecords
 from topology.catalog.region_links import with_link
 from topology.catalog.stream_changes import Streams
 from topology.catalog.tables import JOBS_TABLE, SYSTEM_REGION
 from topology.placement import moves, nodes, splits
-from topology.placement.assignment import CATALOG_PARTITION, PlacementNode, place, preferred_leaders
-from topology.settings.cluster import ClusterSettings
+from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2 as pb
-from wire.levels import LEVEL, MEMBERSHIP_LEVEL
+from wire.levels import MEMBERSHIP_LEVEL
 
 # An upper bound on the number of catalog changes between two syncs to disk.
 LOST_CHANGES_MAX = 1 << 20
@@ -460,35 +458,3 @@ class CatalogState:
             throttling.remove_stale_switches(self._base, self._by_id)
             self._changed()
         return self._result(pb.CATALOG_OK, changed)
-
-
-def bootstrap_catalog(settings: ClusterSettings, cluster_id: str) -> pb.Catalog:
-    """Return the initial catalog: the nodes, the catalog group (partition 0) and the placed data partitions.
-
-    Every node computes the same catalog from the same settings. Raises PlacementError with fewer than three AZs.
-    """
-    founders = sorted(settings.nodes, key=lambda node: node.id)
-    az_of = {node.id: node.az for node in founders}
-    count = settings.partitions.count
-    placement = place(range(count + 1), [PlacementNode(node.id, node.az) for node in founders])
-    leaders = preferred_leaders(placement, az_of, settings.leaders_az)
-    first_hashes = {CATALOG_PARTITION: bytes(HASH_BYTES)}
-    first_hashes.update(enumerate(initial_boundaries(count), start=1))
-    return pb.Catalog(
-        version=1,
-        cluster_id=cluster_id,
-        nodes=[pb.Node(id=node.id, az=node.az, address=node.address) for node in founders],
-        partitions=[
-            pb.Partition(
-                id=partition,
-                first_hash=first_hashes[partition],
-                replicas=placement[partition],
-                preferred_leader=leaders[partition],
-                generation=1,
-            )
-            for partition in range(count + 1)
-        ],
-        next_table_id=1,
-        # All processes of a new cluster run this version.
-        level=LEVEL,
-    )
