@@ -1,7 +1,7 @@
 """Write docs/reference/cli.md from the commands of `trizone` and the hand-written notes in scripts/cli_notes.md.
 
-Run by `make cli-reference`. Invariant: the page has every command and option, with the text of its help unless
-docs/reference/faults.md has that text. A test compares the page with `page()`.
+Run by `make cli-reference`. Invariant: the page has every command and option with the text of its help, except for
+the faults, which are in docs/reference/faults.md. A test compares the page with `page()`.
 """
 
 import re
@@ -23,12 +23,13 @@ NOTES = Path(__file__).with_name("cli_notes.md")
 # Starts the notes of one command. The text before the first such heading is the page's introduction.
 _NOTES_HEADING = re.compile(r"^## `trizone (.+)`\n", re.MULTILINE)
 _EXAMPLE = "Example: "
-# The help texts of parameters that the page's conventions describe, or that need no description.
-_CONVENTIONAL = (
-    "Data directory of the cluster.",
-    "Print the output as JSON.",
-    "Process name, such as n1, r1 or d1 (us-east-1/n1 if there are several regions).",
-    "Table name.",
+# The page's conventions describe these options, and say which commands have them.
+_CONVENTIONAL_OPTIONS = ("Data directory of the cluster.", "Print the output as JSON.")
+# The help texts of arguments that the conventions describe, or that only repeat the argument's name.
+_OBVIOUS_ARGUMENT = re.compile(
+    r"Process name, such as .*|(Node|Router) name, such as \w+\.|(First|Second) region\b.*"
+    r"|Table (name|to export|to import into)\.|Name of the (client|private link|table to create)\."
+    r"|The (test )?command and its arguments\.|Path of a run's result\.json\."
 )
 # The introduction describes the options that these commands share.
 _STARTING_COMMANDS = ("run", "up", "test-cluster", "explore")
@@ -41,7 +42,12 @@ def page() -> str:
     notes = dict(zip(parts[::2], parts[1::2], strict=True))
     commands = {command.name: command.load() for group in COMMANDS.values() for command in group}
     starting = _shared_entries(commands[name] for name in _STARTING_COMMANDS)
-    blocks = [Template(introduction).substitute(index=_index(), starting_options=_bullets(starting.values()))]
+    without_data = ", ".join(f"`{path}`" for name, command in commands.items() for path in _without_data(command, name))
+    blocks = [
+        Template(introduction).substitute(
+            index=_index(), without_data=wrap(f"{without_data}."), starting_options=_bullets(starting.values())
+        )
+    ]
     for name, command in commands.items():
         blocks += _section(command, name, notes, starting if name in _STARTING_COMMANDS else {})
     if notes:
@@ -56,33 +62,50 @@ def _index() -> str:
     )
 
 
+def _without_data(command: Any, path: str) -> Iterator[str]:
+    """Yield the command, or those of its subcommands, that have no `--data`."""
+    if subcommands := getattr(command, "commands", None):
+        for name, subcommand in subcommands.items():
+            yield from _without_data(subcommand, f"{path} {name}")
+    elif not any("--data" in parameter.opts for parameter in command.params):
+        yield path
+
+
 def _section(command: Any, path: str, notes: dict[str, str], described: Mapping[str, str]) -> Iterator[str]:
     """Yield the Markdown blocks for a command and its subcommands. Each note that is used is removed from `notes`.
 
-    The entries in `described` are earlier on the page, so their parameters appear only in the usage line.
+    The entries in `described` are earlier on the page, so this section only names their parameters.
     """
     lines = [line.strip() for line in command.help.splitlines()]
-    examples = [re.sub(r" {2,}", "    # ", line.removeprefix(_EXAMPLE)) for line in lines if line.startswith(_EXAMPLE)]
-    # An example that adds at most a plain name to the command says no more than the usage line.
-    examples = [example for example in examples if not re.fullmatch(rf"trizone {path}( [a-z]\w*)?", example)]
     subcommands = dict(getattr(command, "commands", {}))
-    faults = {fault.name: subcommands.pop(fault.name) for fault in FAULTS} if path == "fault" else {}
+    if path == "fault":
+        for fault in FAULTS:
+            del subcommands[fault.name]
     shared = _shared_entries(subcommands.values())
     described = {**described, **shared}
     own = {name: entry for name, entry in _entries(command).items() if described.get(name) != entry}
     yield f"{'#' * (2 + path.count(' '))} `trizone {path}`"
     yield wrap(" ".join(line for line in lines if line and not line.startswith(_EXAMPLE)))
-    usages = [_usage(command, path, own)] if command.params else []
-    usages += [_usage(fault, f"{path} {name}", {}) for name, fault in faults.items()]
-    if usages:
-        yield "```text\n" + "\n".join([*usages, "", *examples]).strip() + "\n```"
+    usages = [_usage(command, path)] if any(map(_is_argument, command.params)) else []
+    if code := [*usages, *_examples(lines, path)[:1]]:
+        yield "\n".join(["```text", *code, "```"])
     yield _bullets(own.values())
+    named = [f"`{_name(option)}`" for option in _options(command) if _name(option) not in own]
+    if named and not subcommands:
+        yield wrap(f"Shared options: {', '.join(named)}.")
     yield notes.pop(path, "")
     if shared:
-        yield "Common to several subcommands:"
+        yield "Shared by subcommands:"
         yield _bullets(shared.values())
     for name, subcommand in subcommands.items():
         yield from _section(subcommand, f"{path} {name}", notes, described)
+
+
+def _examples(help_lines: Iterable[str], path: str) -> list[str]:
+    """The examples in a command's help that show an option's value or the form of an argument."""
+    examples = [re.sub(r" {2,}.*", "", line) for line in help_lines if line.startswith(_EXAMPLE)]
+    plain = re.compile(rf"{_EXAMPLE}trizone {path}( \w[\w-]*)*( --[\w-]+)*")
+    return [example for example in examples if not plain.fullmatch(example)]
 
 
 def _bullets(entries: Iterable[str]) -> str:
@@ -93,13 +116,24 @@ def _is_argument(parameter: Any) -> bool:
     return bool(parameter.param_type_name == "argument")
 
 
+def _options(command: Any) -> list[Any]:
+    """The options of a command, except for those that the conventions describe."""
+    return [
+        parameter
+        for parameter in command.params
+        if not (parameter.hidden or _is_argument(parameter) or parameter.help in _CONVENTIONAL_OPTIONS)
+    ]
+
+
 def _entries(command: Any) -> dict[str, str]:
     """Map the name of each parameter that needs a description to its entry in a list."""
+    arguments = [
+        argument for argument in filter(_is_argument, command.params) if not _OBVIOUS_ARGUMENT.fullmatch(argument.help)
+    ]
     entries = {}
-    for parameter in command.params:
-        if not parameter.hidden and parameter.help not in _CONVENTIONAL:
-            spellings = ", ".join(f"`{spelling}`" for spelling in _spellings(parameter, command))
-            entries[_name(parameter)] = " ".join([f"{spellings}:", parameter.help, *_constraints(parameter)])
+    for parameter in (*arguments, *_options(command)):
+        spellings = ", ".join(f"`{spelling}`" for spelling in _spellings(parameter, command))
+        entries[_name(parameter)] = " ".join([f"{spellings}:", parameter.help, *_constraints(parameter)])
     return entries
 
 
@@ -113,20 +147,15 @@ def _shared_entries(commands: Iterable[Any]) -> dict[str, str]:
     return shared
 
 
-def _usage(command: Any, path: str, own: Mapping[str, str]) -> str:
-    """A command's usage line, in which `[OPTIONS]` stands for the options that are in `own`."""
-    options = [parameter for parameter in command.params if not parameter.hidden and not _is_argument(parameter)]
-    words = ["[OPTIONS]"] if any(_name(option) in own for option in options) else []
-    for option in options:
-        if _name(option) not in own:
-            spelling = "|".join(text for text in _spellings(option, command) if text.startswith("--"))
-            words.append(spelling if option.required else f"[{spelling}]")
+def _usage(command: Any, path: str) -> str:
+    """A usage line with the command's arguments. Its options are listed below it."""
+    words = []
     for argument in filter(_is_argument, command.params):
         name = _name(argument)
         if not name.startswith("["):
             name = (name if argument.required else f"[{name}]") + ("..." if argument.nargs == -1 else "")
         words.append(name)
-    return wrap(" ".join(["Usage: trizone", path, *words]), indent="    ")
+    return " ".join(["Usage: trizone", path, *words])
 
 
 def _name(parameter: Any) -> str:

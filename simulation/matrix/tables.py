@@ -4,7 +4,7 @@ import re
 from collections.abc import Mapping
 
 from simulation.batch.outcome import SeedOutcome
-from simulation.matrix.cases import Case
+from simulation.matrix.cases import DAX, Case
 from simulation.matrix.faults import FAULTS
 from simulation.matrix.run import CANCELLED, WAITS
 
@@ -16,11 +16,22 @@ def _markdown(header: list[str], rows: list[list[str]]) -> str:
 
 
 def _cell(outcomes: list[SeedOutcome]) -> str:
+    """The longest gap in seconds and the most terms."""
     if not outcomes or any(outcome.violation for outcome in outcomes):
         return "**failed**" if outcomes else "–"
     gap_ms, terms = (max(outcome.counts[name] for outcome in outcomes) for name in ("gap_ms", "terms"))
-    notes = [note for note in (WAITS, CANCELLED) if any(note in outcome.situations for outcome in outcomes)]
-    return ", ".join([f"{gap_ms / 1000:.1f} / {terms}", *notes])
+    return f"{gap_ms / 1000:.1f} / {terms}"
+
+
+def _unfinished_jobs(outcomes: Outcomes) -> str:
+    """The activities whose job waited or was cancelled in any run."""
+    jobs = (
+        f"`{case.activity}`" + (" (cancelled)" if situation == CANCELLED else "")
+        for case, outcome in outcomes.items()
+        for situation in (WAITS, CANCELLED)
+        if situation in outcome.situations
+    )
+    return ", ".join(dict.fromkeys(jobs)) or "–"
 
 
 def _of_fault(outcomes: Outcomes, name: str) -> Outcomes:
@@ -28,13 +39,15 @@ def _of_fault(outcomes: Outcomes, name: str) -> Outcomes:
 
 
 def matrix_table(outcomes: Outcomes) -> str:
-    """Return a row for each activity and a column for each fault."""
-    columns = {name: found for name in FAULTS if (found := _of_fault(outcomes, name))}
-    rows = [
-        [f"`{row}`", *(_cell([one for case, one in of.items() if case.activity == row]) for of in columns.values())]
-        for row in dict.fromkeys(case.activity for case in outcomes)
-    ]
-    return _markdown(["Activity", *(f"`{name}`" for name in columns)], rows)
+    """Return a row for each fault, with its worst results in any activity."""
+    rows = []
+    for name in FAULTS:
+        if found := _of_fault(outcomes, name):
+            cells = (
+                [one for case, one in found.items() if (case.activity == DAX) == is_dax] for is_dax in (False, True)
+            )
+            rows.append([f"`{name}`", *map(_cell, cells), _unfinished_jobs(found)])
+    return _markdown(["Fault", "Partitions", "DAX", "Jobs that may wait"], rows)
 
 
 def pairs_table(outcomes: Outcomes) -> str:
@@ -43,8 +56,8 @@ def pairs_table(outcomes: Outcomes) -> str:
     for name in FAULTS:
         if found := _of_fault(outcomes, name):
             cells = ([one for case, one in found.items() if case.is_slow == is_slow] for is_slow in (False, True))
-            rows.append([f"`{name}`", str(len(found)), *map(_cell, cells)])
-    return _markdown(["One of two faults", "Runs", "Without a slow part", "With a slow part"], rows)
+            rows.append([f"`{name}`", *map(_cell, cells)])
+    return _markdown(["One of two faults", "Without a slow part", "With a slow part"], rows)
 
 
 def with_table(page: str, table: str) -> str:

@@ -14,6 +14,14 @@ from services.imports.bulk_api import OUTPUT_PREFIX_BYTES_MAX
 
 pytestmark = pytest.mark.unit
 
+# scripts/cli_notes.md describes these options. docs/reference/json.md lists the commands that have `--json`.
+DESCRIBED_IN_NOTES = {"--data", "--json", "--one-way"}
+
+
+def section_of(page: str, heading: str) -> str | None:
+    found = re.search(rf"^#+ {heading}$(.*?)(?=^#|\Z)", page, re.MULTILINE | re.DOTALL)
+    return found[1] if found else None
+
 
 def test_api_support_page_is_up_to_date() -> None:
     committed = generate_api_support.PAGE.read_text(encoding="utf-8")
@@ -52,18 +60,23 @@ def test_fault_reference_is_current() -> None:
     assert generate_faults.PAGE.read_text(encoding="utf-8") == generate_faults.page(), "run `make fault-reference`"
 
 
-def test_cli_reference_has_every_command_and_option() -> None:
-    page = generate_cli.PAGE.read_text(encoding="utf-8")
+def test_cli_or_fault_reference_has_every_command_and_option() -> None:
+    commands, faults = generate_cli.page(), generate_faults.page()
+    without_data = " ".join(commands.partition("All commands accept it, except")[2].partition(".")[0].split())
     for leaf in leaves(tree()):
-        entry = re.search(rf"^Usage: trizone {leaf.path} .*?(?=^#|^Usage: |\Z)", page, re.MULTILINE | re.DOTALL)
-        assert entry, leaf.path
-        options = [name for parameter in leaf.command.params for name in parameter.opts if name.startswith("-")]
-        assert [name for name in options if not re.search(rf"[`\[| ]{name}\b", entry[0])] == [], leaf.path
+        options = {name for parameter in leaf.command.params for name in parameter.opts if name.startswith("-")}
+        assert (f"`{leaf.path}`" in without_data) == ("--data" not in options), leaf.path
+        options -= DESCRIBED_IN_NOTES
+        section = section_of(commands, f"`trizone {leaf.path}`")
+        if section is None:
+            section = section_of(faults, leaf.path.removeprefix("fault "))
+            options = {name.removeprefix("--").replace("-", "_") for name in options}
+        assert section, leaf.path
+        assert [name for name in options if not re.search(rf"`{name}\b", section)] == [], leaf.path
 
 
 def test_every_option_is_described_in_the_cli_or_fault_reference() -> None:
     text = " ".join((generate_cli.page() + generate_faults.page()).split())
     options = [option for leaf in leaves(tree()) for option in leaf.command.params if option.opts[0].startswith("-")]
-    described_in_notes = {"--data", "--json", "--one-way"}
     missing = {option.opts[0] for option in options if option.help.removesuffix(" Can be repeated.") not in text}
-    assert missing <= described_in_notes
+    assert missing <= DESCRIBED_IN_NOTES

@@ -189,24 +189,30 @@ def test_table_of_pairs_replaces_only_its_own_table_on_the_page() -> None:
         {pair("items", killed, cut): outcome(700, 1), pair("move", SLOW_DISK, killed): outcome(2400, 2)}
     )
     assert table.splitlines()[2:] == [
-        "| `node-killed` | 2 | 0.7 / 1 | 2.4 / 2 |",
-        "| `link-cut` | 1 | 0.7 / 1 | – |",
-        "| `disk-slow` | 1 | – | 2.4 / 2 |",
+        "| `node-killed` | 0.7 / 1 | 2.4 / 2 |",
+        "| `link-cut` | 0.7 / 1 | – |",
+        "| `disk-slow` | – | 2.4 / 2 |",
     ]
-    page = "| Activity | x |\n\n| One of two faults | old |\n| old |\n\ntext\n"
-    assert with_table(page, table) == f"| Activity | x |\n\n{table}\ntext\n"
+    page = "| Fault | x |\n\n| One of two faults | old |\n| old |\n\ntext\n"
+    assert with_table(page, table) == f"| Fault | x |\n\n{table}\ntext\n"
 
 
-def test_results_table_shows_the_worst_result_for_each_fault_and_activity() -> None:
+def test_results_table_shows_the_worst_result_for_each_fault() -> None:
     outcomes = {
         case("move", "node-killed", "n1"): outcome(700, 1),
         case("move", "node-killed", "n4"): outcome(200, 2, WAITS),
+        case("split", "node-killed", "n1"): outcome(800, 1),
+        case("dax", "node-killed", "d1"): outcome(2800, 1),
         case("move", "az-killed", "n1", "n4"): outcome(200, 0, CANCELLED),
         case("move", "az-killed", "n3"): outcome(300, 1),
         case("move", "link-cut", "n1", "n2"): outcome(200, 0, violation="the job has not ended"),
         case("move", "link-cut", "n1", "n3"): outcome(200, 0),
     }
-    assert matrix_table(outcomes).splitlines()[2] == "| `move` | 0.7 / 2, waits | 0.3 / 1, cancelled | **failed** |"
+    assert matrix_table(outcomes).splitlines()[2:] == [
+        "| `node-killed` | 0.8 / 2 | 2.8 / 1 | `move` |",
+        "| `az-killed` | 0.3 / 1 | – | `move` (cancelled) |",
+        "| `link-cut` | **failed** | – | – |",
+    ]
 
 
 @pytest.mark.slow
