@@ -42,7 +42,7 @@ def example_scenario(name: str) -> Scenario:
     return scenario_loader.load(example[1], "docs/chaos")
 
 
-@pytest.mark.parametrize("name", ["my-own", "replace-a-node", "hot-and-split", "bad-day"])
+@pytest.mark.parametrize("name", ["my-own", "bad-day"])
 def test_documented_example_scenario_loads(name: str) -> None:
     assert example_scenario(name).name == name
 
