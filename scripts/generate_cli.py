@@ -86,9 +86,9 @@ def _section(command: Any, path: str, notes: dict[str, str], described: Mapping[
     own = {name: entry for name, entry in _entries(command).items() if described.get(name) != entry}
     yield f"{'#' * (2 + path.count(' '))} `trizone {path}`"
     yield wrap(" ".join(line for line in lines if line and not line.startswith(_EXAMPLE)))
-    usages = [_usage(command, path)] if any(map(_is_argument, command.params)) else []
-    if code := [*usages, *_examples(lines, path)[:1]]:
-        yield "\n".join(["```text", *code, "```"])
+    if arguments := " ".join(map(_argument_syntax, filter(_is_argument, command.params))):
+        examples = [f"Example: `{example}`" for example in _examples(lines, path)]
+        yield "\n".join([f"Arguments: `{arguments}`.", *examples[:1]])
     yield _bullets(own.values())
     named = [f"`{_name(option)}`" for option in _options(command) if _name(option) not in own]
     if named and not subcommands:
@@ -103,8 +103,8 @@ def _section(command: Any, path: str, notes: dict[str, str], described: Mapping[
 
 def _examples(help_lines: Iterable[str], path: str) -> list[str]:
     """The examples in a command's help that show an option's value or the form of an argument."""
-    examples = [re.sub(r" {2,}.*", "", line) for line in help_lines if line.startswith(_EXAMPLE)]
-    plain = re.compile(rf"{_EXAMPLE}trizone {path}( \w[\w-]*)*( --[\w-]+)*")
+    examples = [line.removeprefix(_EXAMPLE).partition("  ")[0] for line in help_lines if line.startswith(_EXAMPLE)]
+    plain = re.compile(rf"trizone {path}( \w[\w-]*)*( --[\w-]+)*")
     return [example for example in examples if not plain.fullmatch(example)]
 
 
@@ -147,15 +147,12 @@ def _shared_entries(commands: Iterable[Any]) -> dict[str, str]:
     return shared
 
 
-def _usage(command: Any, path: str) -> str:
-    """A usage line with the command's arguments. Its options are listed below it."""
-    words = []
-    for argument in filter(_is_argument, command.params):
-        name = _name(argument)
-        if not name.startswith("["):
-            name = (name if argument.required else f"[{name}]") + ("..." if argument.nargs == -1 else "")
-        words.append(name)
-    return " ".join(["Usage: trizone", path, *words])
+def _argument_syntax(argument: Any) -> str:
+    """An argument as in a usage line, such as `FILE...` or `[TABLE]`."""
+    name = _name(argument)
+    if name.startswith("["):
+        return name
+    return (name if argument.required else f"[{name}]") + ("..." if argument.nargs == -1 else "")
 
 
 def _name(parameter: Any) -> str:
