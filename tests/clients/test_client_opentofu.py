@@ -1,6 +1,6 @@
-"""OpenTofu with the AWS provider applies docs/aws/terraform.md, finds nothing to change, and destroys it.
+"""OpenTofu with the AWS provider applies examples/tables.tf, finds nothing to change, and destroys it.
 
-The cluster is secure, and the provider assumes a role.
+The cluster is secure, and the provider, configured as in docs/aws/terraform.md, assumes a role.
 """
 
 import json
@@ -14,10 +14,11 @@ import pytest
 pytestmark = [
     pytest.mark.cluster,
     pytest.mark.timeout(600),
-    pytest.mark.rotating("router/http", "tests/clients/conftest.py", "docs/aws/terraform.md"),
+    pytest.mark.rotating("router/http", "tests/clients/conftest.py", "docs/aws/terraform.md", "examples/tables.tf"),
 ]
 
 PAGE = Path(__file__).parents[2] / "docs" / "aws" / "terraform.md"
+TABLES = Path(__file__).parents[2] / "examples" / "tables.tf"
 # With a local directory as the only installation method, OpenTofu never contacts a registry.
 CLI_CONFIG = 'provider_installation {\n  filesystem_mirror {\n    path = "%s"\n  }\n}\n'
 # The user has no rights of its own, so every request must use the role.
@@ -84,8 +85,8 @@ def tofu(program, provider, environment, tmp_path):
 
 
 def test_documented_configuration_applies_without_drift_and_can_be_destroyed(tofu, cluster, tmp_path, table) -> None:
-    _open_provider, *blocks = re.findall(r"```hcl\n(.*?)```", PAGE.read_text(), re.DOTALL)
-    configuration = "\n".join(blocks).replace("https://127.0.0.1:8000", cluster.endpoint())
+    _open_provider, secure_provider = re.findall(r"```hcl\n(.*?)```", PAGE.read_text(), re.DOTALL)
+    configuration = secure_provider.replace("https://127.0.0.1:8000", cluster.endpoint()) + TABLES.read_text()
     (tmp_path / "main.tf").write_text(configuration.replace('= "songs"', f'= "{table}"'))
     east, west = (cluster.dynamodb(region=region) for region in ("us-east-1", "us-west-1"))
 
