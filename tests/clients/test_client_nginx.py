@@ -1,4 +1,4 @@
-"""The SDK and boto3 behind nginx, with the configuration of docs/operations/security.md."""
+"""The SDK and boto3 behind nginx, with the configuration of examples/nginx.conf."""
 
 import asyncio
 import re
@@ -21,10 +21,10 @@ from wire import api_pb2, services
 
 pytestmark = [
     pytest.mark.cluster,
-    pytest.mark.rotating("router/http", "tests/clients/conftest.py", "client", "docs/operations/security.md"),
+    pytest.mark.rotating("router/http", "tests/clients/conftest.py", "client", "examples/nginx.conf"),
 ]
 
-PAGE = Path(__file__).parents[2] / "docs" / "operations" / "security.md"
+EXAMPLE = Path(__file__).parents[2] / "examples" / "nginx.conf"
 # The timeouts stand in for nginx's defaults of 60 s, and the last server shows what they do to a session.
 MAIN = """
 daemon off;
@@ -58,7 +58,6 @@ def proxy(program, shared_cluster, tmp_path_factory):
     subprocess.run([openssl, *certificate, *files], cwd=directory, check=True, capture_output=True)
     router, port = shared_cluster.settings.routers[0], free_http_port(directory, 3)
     https, sdk, default = (f"{HOST}:{port + offset}" for offset in range(3))
-    (documented,) = re.findall(r"```nginx\n(.*?)```", PAGE.read_text(), re.DOTALL)
     addresses = {
         "listen 8443": f"listen {https}",
         "listen 9100": f"listen {sdk}",
@@ -66,7 +65,7 @@ def proxy(program, shared_cluster, tmp_path_factory):
         "127.0.0.1:8100": router.grpc_address,
         "10.0.0.0/8": HOST,
     }
-    documented = re.sub("|".join(map(re.escape, addresses)), lambda found: addresses[found[0]], documented)
+    documented = re.sub("|".join(map(re.escape, addresses)), lambda found: addresses[found[0]], EXAMPLE.read_text())
     config = directory / "nginx.conf"
     values = {"user": f"{directory.owner()} {directory.group()}", "default": default, "router": router.grpc_address}
     config.write_text(MAIN.format(directory=directory, documented=documented, **values))

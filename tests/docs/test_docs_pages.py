@@ -31,7 +31,6 @@ READERS = [
         "docs/operations/operating.md",
         "docs/operations/repair.md",
         "docs/aws/encryption.md",
-        "docs/aws/capacity.md",
         "docs/chaos/raft.md",
     ),
     (
@@ -42,14 +41,15 @@ READERS = [
         "docs/aws/vectors.md",
     ),
     ("docs/operations/access.md", "docs/operations/private_links.md", "docs/chaos/hot_keys.md"),
-    ("docs/aws/dax.md", "docs/testing/seeding.md", "docs/testing/testing.md", "docs/testing/stale_reads.md"),
+    ("docs/aws/dax.md", "docs/testing/seeding.md", "docs/testing/testing.md"),
 ]
 # The other readers rotate. Each covers its pages, the code that follows pages, and the code that is listed here.
 FOLLOWING = ("tests/docs/page_run.py", "tests/docs/page_steps.py", "tests/docs/page_terminal.py")
 COVERED = {
     "docs/operations/scaling.md": ("cli/members", "cli/partitions.py"),
     "docs/aws/streams.md": ("cli/streams", "cli/triggers", "cli/backups", "cli/transfer"),
-    "docs/operations/repair.md": ("cli/inspection", "cli/encryption.py", "cli/throttle.py"),
+    "docs/aws/cloudwatch.md": ("examples/table_metrics.py",),
+    "docs/operations/repair.md": ("cli/inspection", "cli/encryption.py"),
     "docs/chaos/raft.md": ("cli/raft.py",),
     "docs/chaos/breaking.md": ("cli/chaos", "cli/faults.py", "cli/status.py"),
     "docs/operations/access.md": ("cli/policy", "cli/certs.py", "cli/keys.py"),
