@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 
 from chaos.arena import RunArena
 from chaos.faults.base import FaultState, Steps
-from chaos.result import STORED_NAMES, FaultSpan
+from chaos.result import FaultSpan
 from chaos.schedule import PlannedFault
 from chaos.targets.base import TargetError
 from chaos.victims import NoVictim, NoVictimYet
@@ -214,7 +214,7 @@ class Executor:
         known = sorted([*self.done, *self._running], key=lambda running: running.began_s)
         return [
             FaultSpan(
-                name=STORED_NAMES.get(running.type_name, running.type_name),
+                name=running.type_name,
                 victim=running.state.subject,
                 began_s=round(running.began_s, 3),
                 ended_s=round(running.ended_s if running.ended_s is not None else self._arena.now_s(), 3),

@@ -163,7 +163,7 @@ def unexplained(observed: Iterable[FaultSpan], injected: Sequence[FaultSpan]) ->
     found = []
     for span in observed:
         active = [fault for fault in injected if fault.began_s <= span.ended_s and span.began_s <= fault.ended_s]
-        names = {fault.name.replace("-", "_") for fault in active}
+        names = {fault.name for fault in active}
         are_victims = "kill_region" in names or not set(span.victims).difference(*(fault.victims for fault in active))
         if not ((span.name in OUTAGES and are_victims) or (span.name == REQUEST_FAULT and "request" in names)):
             found.append(span)

@@ -4,7 +4,8 @@ The report uses no other data. Times that end in `_s` are seconds since the load
 warm-up.
 """
 
-from dataclasses import dataclass, field
+import re
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Literal
 
@@ -14,15 +15,19 @@ from testbed.reports.machine_load import MachineLoad
 from testbed.reports.results import read_result
 from testbed.reports.timeline import FaultSpan as FaultSpan
 from testbed.reports.timeline import LeaderChange as LeaderChange
+from topology.base.faults import fault_name
 
 # The version of result.json. A file with another version is rejected instead of being misread.
 FORMAT = 1
-# Programs read result.json, so it keeps the older names of these faults. Reports show the current ones.
-STORED_NAMES = {
-    "clock": "clock_skew",
-    "fail-sync": "sync_failure",
-    "full-disk": "write_failure",
-    "slow-disk": "slow_sync",
+# The current names of faults that results of earlier versions have under another name.
+_RENAMED = {
+    "az": "isolate",
+    "clock-skew": "clock",
+    "hung-reads": "hang-reads",
+    "slow-link": "delay",
+    "slow-sync": "slow-disk",
+    "sync-failure": "fail-sync",
+    "write-failure": "full-disk",
 }
 # The name of the verdict, and the kind of the requests, of the user's application.
 APPLICATION = "application"
@@ -356,5 +361,16 @@ def to_json(result: RunResult) -> bytes:
 
 
 def load(path: Path) -> RunResult:
-    """Read a result.json file. Raises ResultUnreadable or OSError."""
-    return read_result(path, _ADAPTER, "a chaos run", FORMAT)
+    """Read a result.json file, and give its faults their current names. Raises ResultUnreadable or OSError."""
+    result = read_result(path, _ADAPTER, "a chaos run", FORMAT)
+    faults = tuple(replace(fault, name=_renamed(fault.name)) for fault in result.faults)
+    events = tuple(
+        replace(event, text=_renamed(event.text)) if event.kind in ("fault", "heal", "error") else event
+        for event in result.events
+    )
+    return replace(result, faults=faults, events=events)
+
+
+def _renamed(text: str) -> str:
+    """Replace the first word of `text` if it is a former name of a fault."""
+    return re.sub(r"^[\w-]+", lambda word: _RENAMED.get(fault_name(word[0]), word[0]), text)

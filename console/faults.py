@@ -11,11 +11,10 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any
 
-from console import limits
 from console.nodes import WRONG_TOKEN, send_fault_requests
 from console.replies import Refusal
 from router.routing.partition_map import PartitionMap
-from topology.base.faults import InvalidFault, find_fault
+from topology.base.faults import find_fault
 from topology.settings.cluster import ClusterSettings
 from wire import faults_pb2 as pb
 from wire.catalog_pb2 import Catalog
@@ -51,42 +50,24 @@ def fault_targets_of(settings: ClusterSettings, routing: PartitionMap | None, la
 
 def rules_for(request: Mapping[str, Any], targets: FaultTargets) -> RulesByNode:
     """Return the rules to send to each node for a fault request. Raises InvalidFault."""
-    given = _from_action(request) if "action" in request else dict(request)
+    given = dict(request)
     fault = find_fault(given.pop("fault", None))
     values = fault.checked(given)
     rule_id = fault.zone_rule_id(values, (*targets.nodes, *targets.routers)) or secrets.token_hex(4)
     return fault.rules(values, targets.nodes, targets.routers, rule_id)
 
 
-def _from_action(request: Mapping[str, Any]) -> dict[str, Any]:
-    """Translate the older form of a request."""
-    action, target = request["action"], str(request.get("target", ""))
-    if action not in ("kill", "pause", "cut", "delay"):
-        raise InvalidFault(f"unknown action {action!r}; expected kill, pause, cut, delay or heal, or else `fault`")
-    given: dict[str, Any] = {"fault": "isolate" if action == "cut" else action, "victim": target}
-    if action == "delay":
-        given["ms"] = round(_number(request, "ms", limits.DELAY_MS_MAX))
-    if action != "kill":
-        given["for"] = _number(request, "seconds", limits.PAUSE_S_MAX if action == "pause" else limits.FAULT_S_MAX)
-    return given
-
-
-def _number(request: Mapping[str, Any], name: str, maximum: float) -> float:
-    value = request.get(name)
-    if isinstance(value, bool) or not isinstance(value, int | float) or not 1 <= value <= maximum:
-        raise InvalidFault(f"{name} must be a number from 1 to {maximum:g}")
-    return float(value)
-
-
 def apply_fault(
     request: Mapping[str, Any], targets: FaultTargets, token: str, certificates: Certificates | None = None
 ) -> dict[str, str]:
-    """Inject or heal a fault. Returns each node's error, or "" for success. Raises InvalidFault."""
-    requests: dict[str, Any]
-    if request.get("action") == "heal":
-        requests = {node: pb.ClearFaultsRequest() for node in targets.nodes}
-    else:
-        requests = {
-            node: pb.SetFaultsRequest(rules=rules, keep=True) for node, rules in rules_for(request, targets).items()
-        }
+    """Inject a fault. Returns each node's error, or "" for success. Raises InvalidFault."""
+    requests = {
+        node: pb.SetFaultsRequest(rules=rules, keep=True) for node, rules in rules_for(request, targets).items()
+    }
+    return send_fault_requests(targets.addresses, requests, token, certificates)
+
+
+def clear_faults(targets: FaultTargets, token: str, certificates: Certificates | None) -> dict[str, str]:
+    """Remove all rules from all nodes. Returns each node's error, or "" for success."""
+    requests = {node: pb.ClearFaultsRequest() for node in targets.nodes}
     return send_fault_requests(targets.addresses, requests, token, certificates)

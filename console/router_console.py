@@ -27,7 +27,7 @@ from console.dax import DaxBridge
 from console.delays import DelayBridge
 from console.encryption import EncryptionBridge
 from console.fault_list import FaultList
-from console.faults import apply_fault, require_fault_token
+from console.faults import apply_fault, clear_faults, require_fault_token
 from console.keys import KeysBridge
 from console.load import Load, prepare_table
 from console.nodes import WRONG_TOKEN
@@ -261,11 +261,13 @@ class RouterConsole:
             rule = request_rule(fault.checked(arguments))
             return self._command_routers({"command": "add", "id": secrets.token_hex(4), "rule": rule, "token": token})
         targets, layout, action = self._context.targets(), self._context.layout, request.get("action")
-        heal = partial(apply_fault, {"action": "heal"}, targets, token, self.certificates)
+        heal = partial(clear_faults, targets, token, self.certificates)
         if action == "heal-all" and not self._fault_token:
             return heal() | {self._context.router_id: "it has no fault token, so only the nodes' rules were cleared"}
-        if action not in ("restart", "heal-all"):
+        if action is None:
             return apply_fault(request, targets, token, self.certificates)
+        if action not in ("restart", "heal-all"):
+            raise InvalidFault(f"unknown action {action!r}; expected restart or heal-all, or else `fault`")
         require_fault_token({"token": token}, self._fault_token)
         members = targets.nodes.keys() - set(layout.former_nodes)
         if action == "restart":

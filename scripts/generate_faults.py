@@ -25,7 +25,10 @@ PAGE = Path(__file__).resolve().parent.parent / "docs" / "reference" / "faults.m
 _TEMPLATE, _GLOSSARY = Path(__file__).with_name("fault_notes.md").read_text(encoding="utf-8").split("\n<!--")
 _DESCRIPTIONS = dict(re.findall(r"^- (\w+): (.*)", _GLOSSARY, re.MULTILINE))
 _NAMES: dict[Any, str] = {**TYPE_NAMES, Span: "a number or range", tuple: "a list", dict: "a mapping"}
+# Shorter words than those of error messages.
+_ABBREVIATIONS = {"a whole number": "integer", "a number": "number", "true or false": "boolean", " from ": ", "}
 _BOUNDS = {"ge": "at least", "gt": "above", "le": "at most"}
+_VICTIM = "A node (n1), an AZ (az-b) or, for links, a router (r1)."
 # A key is described only once in a part of the page if at least this many of its sections have it.
 _SHARED_BY_MIN = 3
 
@@ -55,12 +58,11 @@ def page() -> str:
 
 
 def _fault(fault: Fault) -> _Section:
-    defaults = {
-        _Key(key.name, key.expected, key.description): _default(key.default, is_required=key.is_required)
-        for key in fault.parameters
-    }
-    older_names = "".join(f" Older name: `{alias}`." for alias in fault.aliases)
-    return _Section(fault.name, fault.description + older_names, defaults)
+    defaults = {}
+    for key in fault.parameters:
+        text = _VICTIM if key.name == "victim" else key.description
+        defaults[_Key(key.name, key.expected, text)] = _default(key.default, is_required=key.is_required)
+    return _Section(fault.name, fault.description, defaults)
 
 
 def _model(model: Any, path: str, paths: dict[type, str]) -> Iterator[_Section]:
@@ -79,6 +81,9 @@ def _model(model: Any, path: str, paths: dict[type, str]) -> Iterator[_Section]:
                 paths[kind] = f"{path}.{name}{'.NAME' if dict in kinds else ''}".lstrip(".")
                 inner.append(kind)
             words.append(f"see [{paths[kind]}](#{paths[kind].replace('.', '').lower()})")
+        if path == "workload":
+            # Each key is the title of one of the next sections.
+            continue
         values = re.sub(r", at least (\S+), at most ", r" from \1 to ", ", ".join(words))
         comment = re.search(rf"^    # (.*)\n    {name}:", source, re.MULTILINE)
         text = comment[1] if comment else "" if words[-1].startswith("see") else _DESCRIPTIONS[name]
@@ -110,19 +115,25 @@ def _part(sections: list[_Section]) -> str:
     for key, count in counts.most_common():
         if count >= _SHARED_BY_MIN:
             by_name.setdefault(key.name, key)
-    shared = list(by_name.values())
-    blocks = ["Common keys:", "\n".join(_entry(key, None) for key in shared)]
+    # For each shared key, its default if that is the same in all sections.
+    shared: dict[_Key, str | None] = {}
+    for key in by_name.values():
+        defaults = {section.defaults[key] for section in sections if key in section.defaults}
+        shared[key] = defaults.pop() if len(defaults) == 1 else None
+    blocks = ["Common keys:", "\n".join(_entry(key, default) for key, default in shared.items())]
     for section in sections:
         keys = section.defaults.items()
         entries = [_entry(key, default) for key, default in keys if key not in shared]
-        if common := [f"`{key.name}`" + (f" ({default})" if default else "") for key, default in keys if key in shared]:
+        notes = {key: f" ({default})" for key, default in keys if default and not shared.get(key)}
+        if common := [f"`{key.name}`{notes.get(key, '')}" for key, _ in keys if key in shared]:
             entries.insert(0, wrap(f"- {', '.join(common)}", indent="  "))
         blocks += [f"### {section.title}", wrap(section.text), "\n".join(entries)]
     return "\n\n".join(block for block in blocks if block)
 
 
 def _entry(key: _Key, default: str | None) -> str:
-    head = f"- `{key.name}` ({key.values}; {default})" if default else f"- `{key.name}` ({key.values})"
+    values = re.sub("|".join(_ABBREVIATIONS), lambda found: _ABBREVIATIONS[found[0]], key.values)
+    head = f"- `{key.name}` ({values}; {default})" if default else f"- `{key.name}` ({values})"
     return wrap(f"{head}: {key.description}" if key.description else head, indent="  ")
 
 

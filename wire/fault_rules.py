@@ -39,14 +39,13 @@ def link_rules(
     direction: str = "both",
     for_s: float,
     id: str,
-    at_both_ends: bool = False,
 ) -> RulesByNode:
     """Return each node's rules for the links between `victims` and `others`. Their ids start with `id`.
 
-    Both nodes of a link get a cut, because a node that restarts loses its rules. By default, only the sender gets an
-    effect that would add up, such as a delay. The rule for a link between a node and a router goes to the node.
+    Both nodes of a link get a cut, because a node that restarts loses its rules. Only the sender gets an effect that
+    would add up, such as a delay. The rule for a link between a node and a router goes to the node.
     """
-    at_both_ends = at_both_ends or "cut" in effects or "reset" in effects
+    at_both_ends = "cut" in effects or "reset" in effects
     rules: RulesByNode = {}
     for near, far, way in zip((victims, others), (others, victims), _DIRECTIONS[direction], strict=True):
         for node, name in product(near, far):

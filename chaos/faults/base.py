@@ -7,14 +7,14 @@ started, even if `inject` failed partway. A fault acts only through its arena.
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Annotated, Any, ClassVar
 
-from pydantic import AfterValidator, Field, model_validator
+from pydantic import AfterValidator, Field, field_validator, model_validator
 
 from chaos import victims
 from chaos.arena import RunArena
 from chaos.spans import SpanField
 from chaos.targets.base import TargetError
 from local.base.errors import CommandError
-from topology.base.faults import fault_name, normalized
+from topology.base.faults import normalized
 from topology.settings.values import Section
 
 # A long-running fault is a generator. Other faults can act whenever it yields.
@@ -34,6 +34,8 @@ Victim = Annotated[str, AfterValidator(_validate_victim)]
 class ChaosFault(Section):
     """Every entry of `faults` has these keys, in addition to the parameters of its fault."""
 
+    # The fault's name as results spell it. Set by chaos.faults.registry.
+    type_name: ClassVar[str] = ""
     # False for faults that end on their own and so need no `for`.
     needs_duration: ClassVar[bool] = True
     # Whether the fault uses the nodes' fault injection service.
@@ -48,7 +50,7 @@ class ChaosFault(Section):
     is_permanent: ClassVar[bool] = False
 
     # The fault's name.
-    fault: Annotated[str, AfterValidator(str.casefold)]
+    fault: str
     # Seconds from the start of the workload until the fault is injected.
     at: SpanField
     # Seconds until the fault is healed. Required unless the fault ends by itself.
@@ -67,10 +69,15 @@ class ChaosFault(Section):
     def _normalize_keys(cls, given: Any) -> Any:
         return normalized(given) if isinstance(given, dict) else given
 
+    @field_validator("fault")
+    @classmethod
+    def _normalize_name(cls, given: str) -> str:
+        return cls.type_name or given
+
     @property
     def is_destructive(self) -> bool:
         """Whether the fault can cause lasting changes. A clock that is ahead, for example, advances hybrid time."""
-        return self.is_permanent or fault_name(self.fault) in ("damage", "archive-away", "clock", "clock-skew")
+        return self.is_permanent or self.fault in ("damage", "archive_away", "clock")
 
     @property
     def parts(self) -> Sequence[ChaosFault]:

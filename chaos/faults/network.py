@@ -1,13 +1,9 @@
 """Faults that cut, slow or reset the links between processes, through the nodes' fault injection service."""
 
-from functools import partial
-from typing import Any, ClassVar, Literal
-
-from pydantic import Field
+from typing import Literal
 
 from chaos.faults.base import Arena, FaultState, Victim
 from chaos.faults.shared import TTL_MARGIN_S, RuleFault, describe_effects
-from chaos.spans import SpanField
 from chaos.targets.base import TargetError
 from wire.fault_rules import link_rules
 
@@ -16,8 +12,6 @@ _SUBJECTS = {"both": "traffic between {0} and {1}", "out": "traffic from {0} to 
 
 class LinkFault(RuleFault):
     """A fault of the links between the victims and `to`, which defaults to all other processes."""
-
-    at_both_ends: ClassVar[bool] = False
 
     victim: Victim
     to: Victim | None = None
@@ -38,8 +32,9 @@ class LinkFault(RuleFault):
         state.display_name = _SUBJECTS[self.direction].format(_name_of(arena, own), far)
         effects = self.effects(arena)
         state.detail = describe_effects(effects)
-        build = partial(link_rules, direction=self.direction, at_both_ends=self.at_both_ends, id=state.id)
-        for node, rules in build(own, others, arena.view().routers, effects, for_s=state.for_s + TTL_MARGIN_S).items():
+        routers, for_s = arena.view().routers, state.for_s + TTL_MARGIN_S
+        by_node = link_rules(own, others, routers, effects, direction=self.direction, for_s=for_s, id=state.id)
+        for node, rules in by_node.items():
             if arena.target.is_running(node):
                 # Record the ids first, so that the rules are removed even if this call fails partway.
                 state.rules[node] = [rule.id for rule in rules]
@@ -61,21 +56,3 @@ def _name_of(arena: Arena, names: list[str]) -> str:
     """Return `n1`, or for several processes their AZs too, as in `az-a (n1, r1)`."""
     zones = dict.fromkeys(member.az for member in arena.target.members if member.name in names)
     return names[0] if len(names) == 1 else f"{', '.join(zones)} ({', '.join(names)})"
-
-
-class SlowLink(LinkFault):
-    """An older form of `delay`, `loss` and `bandwidth`. Its latency and loss apply twice between two nodes."""
-
-    at_both_ends: ClassVar[bool] = True
-
-    latency_ms: SpanField | None = None
-    jitter_ms: SpanField | None = None
-    loss_percent: SpanField | None = None
-    bytes_per_s: int | None = Field(default=None, ge=1000)
-
-    def effects(self, arena: Arena) -> dict[str, Any]:
-        """Sample each effect once per injection, so that all links get the same values."""
-        spans = {"latency_ms": self.latency_ms, "jitter_ms": self.jitter_ms}
-        drawn = {name: round(span.draw(arena.rng)) for name, span in spans.items() if span}
-        loss_percent = self.loss_percent.draw(arena.rng) if self.loss_percent else 0
-        return {**drawn, "loss_percent": loss_percent, "bytes_per_s": self.bytes_per_s}

@@ -11,7 +11,6 @@ SCENARIO_ONLY: dict[str, type[ChaosFault]] = {
     "stop": processes.Stop,
     "rolling_restart": processes.RollingRestart,
     "restart_all": processes.RestartAll,
-    "slow_link": network.SlowLink,
     "disk_full": machine.DiskFull,
     "damage": damage.Damage,
     "add_node": membership.AddNode,
@@ -34,21 +33,18 @@ def _base_of(row: table.Fault) -> type[ChaosFault]:
     return network.LinkFault if row.victims == "links" else RequestFault
 
 
-CANONICAL = {row.name: derive(row, _base_of(row)) for row in table.FAULTS} | SCENARIO_ONLY
-FAULTS = CANONICAL | {alias: CANONICAL[row.name] for row in table.FAULTS for alias in row.aliases}
+FAULTS = {row.name: derive(row, _base_of(row)) for row in table.FAULTS} | SCENARIO_ONLY
 
 
 def class_of(name: object) -> type[ChaosFault]:
-    """Return the fault type for any spelling of its name or alias. Raises ValueError."""
+    """Return the fault type for any spelling of its name. Raises ValueError."""
     for known, kind in FAULTS.items():
         if table.fault_name(known) == table.fault_name(name):
             return kind
     reason = f"unknown fault {name!r}" if name else "`fault:` is required"
-    raise ValueError(reason + expected_one_of(str(name or ""), CANONICAL))
-
-
-def descriptions(*, with_aliases: bool) -> dict[str, str]:
-    return {name: kind.__doc__ or "" for name, kind in (FAULTS if with_aliases else CANONICAL).items()}
+    raise ValueError(reason + expected_one_of(str(name or ""), FAULTS))
 
 
 mix.Mix.class_of = class_of
+for _name, _kind in FAULTS.items():
+    _kind.type_name = _name

@@ -3,12 +3,11 @@
 Text from the result is always escaped. Everything that a chart shows also appears in text or in a table.
 """
 
-from dataclasses import replace
 from typing import Any
 
 from chaos.report import application, figures, regions
 from chaos.report.titles import error_title, limit_text, title_of
-from chaos.result import APPLICATION, STORED_NAMES, FaultSpan, Gap, RunResult
+from chaos.result import APPLICATION, Gap, RunResult
 from chaos.splits import AROUND_S
 from load.result import latency_text
 from runtime.plurals import listed
@@ -28,7 +27,6 @@ HEADLINES = {
 
 def render(result: RunResult) -> str:
     """Return the HTML of the report."""
-    result = replace(result, faults=tuple(map(with_current_name, result.faults)))
     charts = {"timeline": figures.timeline(result)} if result.samples or result.leaders else {}
     for name, make in (("staleness", figures.staleness), ("gaps", figures.gaps), ("regions", regions.lag_chart)):
         if (figure := make(result)) is not None:
@@ -119,16 +117,11 @@ def longest_gap_text(result: RunResult) -> str | None:
     ended_s = gap.began_s + gap.ms / 1000
     faults = [result.faults[other.fault] for other in result.gaps if (other.began_s, other.ms) == (gap.began_s, gap.ms)]
     faults += [fault for fault in result.observed_faults if fault.began_s < ended_s and gap.began_s < fault.ended_s]
-    faults = list(map(with_current_name, faults))
     when = [f"{'after' if fault.ended_s < gap.began_s else 'during'} “{fault.name} {fault.victim}”" for fault in faults]
     return (
         f"No {title_of(gap.kind)} probe of partition {gap.partition} succeeded for {gap.ms:,.0f} ms, "
         f"from {gap.began_s:.2f} s to {ended_s:.2f} s, {listed(list(dict.fromkeys(when)))}."
     )
-
-
-def with_current_name(fault: FaultSpan) -> FaultSpan:
-    return replace(fault, name=next((name for name, old in STORED_NAMES.items() if old == fault.name), fault.name))
 
 
 def _seconds(value: float) -> str:

@@ -25,8 +25,8 @@ faults:
       - {fault: cut, victim: leader of partition 2, to: follower of partition 2}
       - {fault: cut, victim: any router, to: any leader}
       - {fault: reset, victim: any node}
-      - {fault: slow_link, victim: any node, latency_ms: 10..60, jitter_ms: 20}
-      - {fault: slow_link, victim: any az, loss_percent: 2..5}
+      - {fault: delay, victim: any node, ms: 20..120, jitter_ms: 40}
+      - {fault: loss, victim: any az, percent: 4..10}
       - {fault: slow-disk, victim: any node, ms: 50..300}
       - {fault: fail-sync, victim: any node}
       - {fault: full-disk, victim: any node}

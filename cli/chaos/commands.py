@@ -21,7 +21,7 @@ from rich.markup import escape
 
 from chaos import result as results
 from chaos import scenario_loader
-from chaos.faults.registry import descriptions
+from chaos.faults.registry import FAULTS
 from chaos.injection import FaultServiceClients
 from chaos.rehearsal import StartingCluster
 from chaos.report.page import HEADLINES, status_of, summary
@@ -74,7 +74,7 @@ def list_scenarios(as_json: JsonOption = False) -> None:
     Example: trizone chaos list
     """
     built_in = [scenario_loader.load_file(scenario_loader.FOLDER / f"{name}.yaml") for name in scenario_loader.names()]
-    kinds = descriptions(with_aliases=as_json)
+    kinds = {name: kind.__doc__ or "" for name, kind in FAULTS.items()}
     if as_json:
         rows = [{"name": one.name, "seconds": one.seconds, "about": one.about} for one in built_in]
         typer.echo(json.dumps({"scenarios": rows, "faults": kinds}, indent=2))

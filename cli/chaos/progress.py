@@ -11,7 +11,7 @@ from rich.text import Text
 from chaos.clients.log import CallOutcome, Operation
 from chaos.metrics import KINDS
 from chaos.report import application
-from chaos.report.page import application_summary, longest_gap_text, with_current_name
+from chaos.report.page import application_summary, longest_gap_text
 from chaos.report.titles import limit_text, title_of
 from chaos.result import Event, RunResult
 from chaos.runner import WARM_UP_S, RunProgress
@@ -99,8 +99,7 @@ def show_application(result: RunResult) -> None:
     verdict, explanation = application_summary(result)
     say(f"Your application: {verdict} ({explanation})")
     say(" ".join(application.sentences(result.application)))
-    faults = list(map(with_current_name, result.faults))
-    for title, rows, left_out in application.tables(result.application, faults, REQUESTS_SHOWN_MAX):
+    for title, rows, left_out in application.tables(result.application, result.faults, REQUESTS_SHOWN_MAX):
         table = FittedTable(*application.HEADINGS, title=title, wraps=application.HEADINGS[2:])
         for row in rows:
             table.add_row(*map(escape, row))

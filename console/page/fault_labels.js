@@ -7,6 +7,7 @@ const LABELS = {
   for: "Duration",
   ms: "Delay",
   percent: "Frames dropped",
+  loss_percent: "Frames dropped",
   bytes_per_s: "Bandwidth",
   offset_ms: "Clock offset",
   drift_ppm: "Clock drift",
@@ -21,7 +22,7 @@ const LABELS = {
 const UNITS = [
   [/^for$/, "seconds"],
   [/(^|_)ms$/, "ms"],
-  [/^percent$/, "%"],
+  [/percent$/, "%"],
   [/^bytes_per_s$/, "bytes/s"],
   [/_ppm$/, "ppm"],
   [/^probability$/, "0 to 1"],

@@ -101,7 +101,7 @@ export interface FaultParameters {
   stall: Victim & { ms: number };
   cut: Omit<Links, "only"> & Duration & { to: string };
   isolate: Links & Duration;
-  delay: Links & Duration & { ms: number; jitterMs?: number };
+  delay: Links & Duration & { ms: number; jitterMs?: number; lossPercent?: number; bytesPerS?: number };
   loss: Links & Duration & { percent: number };
   bandwidth: Links & Duration & { bytesPerS: number };
   reset: Links;

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from chaos import scenario_loader, victims
-from chaos.faults.registry import CANONICAL
+from chaos.faults.registry import FAULTS
 from chaos.scenario import Scenario
 from scripts import generate_chaos_page
 
@@ -53,7 +53,7 @@ def test_every_fault_type_appears_in_a_bundled_or_example_scenario() -> None:
     assert set(scenario_loader.names()) >= {"az-flapping-then-second-node", "az-lost-and-back", "az-lost-during-deploy"}
     faults = [fault for source in (*loaded, example_scenario("bad-day")) for fault in source.faults]
     used = {name for fault in faults for name in fault_names(fault)}
-    assert used == set(CANONICAL), "scenarios must show every fault, under its canonical name"
+    assert used == set(FAULTS), "scenarios must show every fault"
 
 
 def fault_names(fault: object) -> set[str]:

@@ -206,10 +206,3 @@ def test_fault_cleanup_is_retried_after_ctrl_c_interrupts_it() -> None:
         interrupted.run()
     interrupted.heal_all()
     assert (TRACE, interrupted.unhealed) == (["inject a", "heal a", "heal a"], [])
-
-
-def test_slow_disk_fault_is_recorded_under_the_name_slow_sync() -> None:
-    fault, for_s = scripted("a", for_s=0.01)
-    executor = executor_of((fault.model_copy(update={"fault": "slow-disk"}), for_s))
-    executor.run()
-    assert [span.name for span in executor.spans()] == ["slow_sync"]

@@ -151,12 +151,12 @@ def test_paused_process_is_not_resumed_if_it_has_been_killed() -> None:
 
 def test_chaos_run_expects_a_node_to_exit_after_an_fsync_failure() -> None:
     arena = Recorder()
-    inject(make(fault="sync_failure", victim="n2"), arena)
+    inject(make(fault="fail-sync", victim="n2"), arena)
     assert ("expect", {"name": "n2", "status": 1, "is_counted": True}) in arena.calls
-    mix = make(fault="mix", of=({"fault": "sync_failure", "victim": "n3"},))
+    mix = make(fault="mix", of=({"fault": "fail-sync", "victim": "n3"},))
     state = inject(mix, arena)
     assert ("expect", {"name": "n3", "status": 1, "is_counted": False}) in arena.calls
-    assert state.chosen.fault == "sync_failure"
+    assert state.chosen.fault == "fail-sync"
     mix.heal(arena, state)
     assert not arena.rules["n3"]
 

@@ -123,9 +123,9 @@ def test_process_fault_fails_if_its_victim_is_not_running(target: FakeTarget, fa
 @pytest.mark.parametrize(
     ("fault_name", "parameters"),
     [
-        ("slow_sync", {"ms": 50}),
-        ("hung_reads", {}),
-        ("sync_failure", {}),
+        ("slow-disk", {"ms": 50}),
+        ("hang-reads", {}),
+        ("fail-sync", {}),
         ("disk_full", {}),
         ("damage", {"file": "sst"}),
     ],

@@ -484,6 +484,13 @@ def test_longest_outage_is_shown_with_its_fault_and_raft_events() -> None:
     assert "Longest gap" not in Page(render(RESULT)).text, "earlier versions did not save when a gap began"
 
 
-def test_a_renamed_fault_is_shown_under_its_current_name() -> None:
-    page = render(replace(RESULT, faults=tuple(replace(fault, name="slow_sync") for fault in RESULT.faults)))
-    assert ("slow-disk" in page, "slow_sync" in page) == (True, False)
+def test_result_of_an_earlier_release_is_shown_with_the_current_names_of_its_faults(tmp_path: Path) -> None:
+    path = Path(__file__).with_name("result_2b5cd3b2.json").copy_into(tmp_path)
+    shown = json.loads(run_trizone("chaos", "report", path, "--json").out)
+    names = ["delay", "slow-disk", "hang-reads", "isolate", "clock", "fail-sync", "full-disk"]
+    assert [fault["name"] for fault in shown["faults"]] == names
+    for kind in ("fault", "heal"):
+        assert [event["text"].split()[0] for event in shown["events"] if event["kind"] == kind] == names
+    page = Page((tmp_path / "report.html").read_text()).text
+    assert "fail-sync" in page
+    assert not re.search("slow_link|slow_sync|hung_reads|clock_skew|sync_failure|write.failure", page)

@@ -46,7 +46,7 @@ def test_scenario_with_a_network_disconnect_requires_containers() -> None:
     [
         ("{fault: cut, victim: n1, to: same as nosuch, at: 2, for: 1}", "no earlier fault is named 'nosuch'"),
         ("{fault: mix, at: 2, for: 1, of: [{fault: kill, victim: other than nosuch}]}", "is named 'nosuch'"),
-        ("{fault: slow_sync, victim: any router, ms: 5, at: 2, for: 1}", "slow_sync applies only to nodes"),
+        ("{fault: slow-disk, victim: any router, ms: 5, at: 2, for: 1}", "slow-disk applies only to nodes"),
         ("{fault: damage, victim: r1, file: sst, at: 2}", "damage applies only to nodes, but r1 is a router"),
         ("{fault: mix, at: 2, for: 1, of: [{fault: stall, victim: r2, ms: 9}]}", "stall applies only to nodes"),
     ],

@@ -64,11 +64,11 @@ def latency_ms(rules: RulesByNode, sender: str, receiver: str) -> float:
 
 
 @pytest.mark.parametrize("row", [row for row in FAULTS if row.victims in ("links", "nodes")], ids=lambda row: row.name)
-def test_fault_has_the_same_effect_under_each_of_its_names(row: Fault) -> None:
+def test_fault_has_the_same_effect_in_each_interface_and_spelling(row: Fault) -> None:
     given = {key.name.replace("_", "-"): key.maximum for key in row.parameters if key.maximum and key.name != "for"}
     given |= {"victim": "az-a"} | ({"to": "n2"} if row.name == "cut" else {})
     found = []
-    for name in (row.name, row.name.replace("-", "_"), *row.aliases):
+    for name in (row.name, row.name.replace("-", "_")):
         for rules in (from_table(name, **given), in_scenario(name, **given)[0]):
             for rule in (rule for own in rules.values() for rule in own):
                 check_rule(rule)
@@ -87,9 +87,19 @@ def test_link_delay_is_applied_once_per_direction(
     assert (latency_ms(rules, victim, to), latency_ms(rules, to, victim)) == expected
 
 
-def test_legacy_slow_link_fault_applies_its_latency_twice_between_nodes() -> None:
-    rules, _ = in_scenario("slow_link", victim="n1", latency_ms=250)
-    assert (latency_ms(rules, "n1", "n2"), latency_ms(rules, "n1", "r1")) == (500, 250)
+def test_delay_can_also_lose_frames_and_limit_the_bandwidth() -> None:
+    choice = {"fault": "delay", "victim": "n1", "to": "n2", "ms": 5, "loss_percent": 2, "bytes_per_s": 9000}
+    rules, _ = in_scenario("mix", of=[choice])
+    (link,) = (rule.link for rule in rules["n1"])
+    assert (link.latency_ms, link.loss_percent, link.bytes_per_s) == (5, 2, 9000)
+
+
+@pytest.mark.parametrize(
+    ("given", "name"),
+    [({"fault": "Hang_Reads", "victim": "n1"}, "hang-reads"), ({"fault": "restart-all"}, "restart_all")],
+)
+def test_scenario_records_a_fault_under_one_spelling(given: dict[str, Any], name: str) -> None:
+    assert load(given).faults[0].fault == name
 
 
 def test_report_describes_victims_and_effects_in_words() -> None:
@@ -103,6 +113,8 @@ def test_report_describes_victims_and_effects_in_words() -> None:
     ("given", "message"),
     [
         ({"fault": "dely"}, 'did you mean "delay". Expected one of: kill, pause'),
+        ({"fault": "slow_link"}, "unknown fault 'slow_link'.*one of: .*delay, loss, bandwidth"),
+        ({"fault": "sync_failure"}, "unknown fault 'sync_failure'.*one of: .*fail-sync"),
         ({"fault": "delay", "ms": 5, "jiter_ms": 5}, "Expected one of: .*ms, jitter_ms"),
         ({"fault": "delay", "ms": 5, "jitter_ms": 5, "jitter-ms": 6}, "mean the same"),
         ({"fault": "delay", "ms": 40_000}, "from 0 to 30000, not 40000"),

@@ -223,8 +223,8 @@ def test_up_warns_of_nodes_that_other_machines_can_reach(capsys: pytest.CaptureF
         ("kill N1", "process 'N1' not found in this cluster; did you mean \"n1\"?"),
         ("health r11", "process 'r11' not found in this cluster; did you mean \"r1\"?"),
         ("fault slow_dsk n1", 'did you mean "slow-disk"? Expected one of: kill, pause'),
-        ("fault clock_skew n1 --offset_ms 5 --zzz", "--drift-ppm"),
-        ("fault az azb", "AZ 'azb' not found in this cluster; did you mean \"az-b\"?"),
+        ("fault clock n1 --offset_ms 5 --zzz", "--drift-ppm"),
+        ("fault isolate azb", "AZ 'azb' not found in this cluster; did you mean \"az-b\"?"),
         ("fault cut n1 R1", "process or AZ 'R1' not found in this cluster; did you mean \"r1\"?"),
     ],
 )

@@ -6,6 +6,7 @@ import shlex
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
+from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
 import pytest
@@ -67,10 +68,13 @@ class Views:
         return self.cluster.command("fault", "clear")
 
     def heal_all(self) -> dict[str, str]:
+        return self.post({"action": "heal-all"})
+
+    def post(self, request: dict[str, str]) -> dict[str, str]:
         with urlopen(self.console + "api/token") as response:
             headers = {"X-Trizone-Console": json.load(response)["token"]}
         headers["X-Trizone-Fault-Token"] = ClusterFolder(self.cluster.data).fault_token()
-        with urlopen(Request(self.console + "api/faults", b'{"action": "heal-all"}', headers)) as response:
+        with urlopen(Request(self.console + "api/faults", json.dumps(request).encode(), headers)) as response:
             return {name: why for name, why in json.load(response)["nodes"].items() if why}
 
     def require_clean(self) -> None:
@@ -87,6 +91,15 @@ def views(make_cluster: Callable[..., LocalCluster]) -> Views:
     for region in ("us-east-1", "us-west-1"):
         create_table(cluster.dynamodb(region=region), "things")
     return Views(cluster)
+
+
+def test_console_refuses_a_fault_that_is_given_as_an_action(views: Views) -> None:
+    with pytest.raises(HTTPError) as refusal:
+        views.post({"action": "kill", "target": "n1"})
+    with refusal.value as response:
+        assert response.code == 400
+        assert "unknown action 'kill'; expected restart or heal-all" in json.load(response)["error"]
+    views.require_clean()
 
 
 def command_of(fault: Fault) -> str:

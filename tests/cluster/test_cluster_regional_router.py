@@ -43,7 +43,7 @@ def test_default_cluster_serves_while_any_one_az_is_cut_off(
     create_table(client, TABLE)
     for node in cluster.settings.nodes:
         cluster.wait_preferred()
-        assert run_on(cluster, "fault", "az", node.az, "--for", "600").code == 0
+        assert run_on(cluster, "fault", "isolate", node.az, "--for", "600").code == 0
         assert_serves(client, node.az)
         assert node.id not in cluster.leaders().values()
         assert run_on(cluster, "fault", "clear").code == 0

@@ -208,17 +208,17 @@ def test_console_shows_no_replication_lag_for_a_raft_learner() -> None:
     assert (behind["n2"], behind["n4"]) == (1000, 0)
 
 
-def test_console_actions_are_translated_into_fault_rules_for_each_node() -> None:
-    killed = rules_for({"action": "kill", "target": "n2"}, TARGETS)
+def test_console_requests_are_translated_into_fault_rules_for_each_node() -> None:
+    killed = rules_for({"fault": "kill", "victim": "n2"}, TARGETS)
     assert [rule.machine.kill for rule in killed["n2"]] == [True]
-    paused = rules_for({"action": "pause", "target": "n1", "seconds": 10}, TARGETS)
+    paused = rules_for({"fault": "pause", "victim": "n1", "for": 10}, TARGETS)
     assert [rule.machine.pause_ms for rule in paused["n1"]] == [10_000]
-    cut = rules_for({"action": "cut", "target": "az-b", "seconds": 5}, TARGETS)
+    cut = rules_for({"fault": "isolate", "victim": "az-b", "for": 5}, TARGETS)
     ends = {
         node: [(rule.link.peer or rule.link.router, rule.link.cut) for rule in rules] for node, rules in cut.items()
     }
     assert ends == {"n1": [("n2", True)], "n2": [("n1", True), ("n3", True), ("r1", True)], "n3": [("n2", True)]}
-    delayed = rules_for({"action": "delay", "target": "az-a", "seconds": 5, "ms": 100}, TARGETS)
+    delayed = rules_for({"fault": "delay", "victim": "az-a", "for": 5, "ms": 100}, TARGETS)
     assert {node: len(rules) for node, rules in delayed.items()} == {"n1": 2, "n2": 2, "n3": 2}
     assert all(rule.link.latency_ms == 100 for rules in delayed.values() for rule in rules)
 
@@ -227,12 +227,11 @@ def test_console_actions_are_translated_into_fault_rules_for_each_node() -> None
     ("request_", "text"),
     [
         ({}, "unknown fault None; expected one of: kill, pause"),
-        ({"action": "melt"}, "unknown action 'melt'"),
-        ({"action": "kill", "target": "n9"}, "'n9' not found"),
-        ({"action": "pause", "target": "n1", "seconds": 3600}, "seconds must be a number from 1 to 60"),
-        ({"action": "cut", "target": "az-z", "seconds": 5}, "AZ 'az-z' not found"),
-        ({"action": "cut", "target": "az-a", "seconds": "5"}, "seconds must be a number"),
-        ({"action": "delay", "target": "az-a", "seconds": 5, "ms": True}, "ms must be a number"),
+        ({"fault": "kill", "victim": "n9"}, "'n9' not found"),
+        ({"fault": "pause", "victim": "n1", "for": 3600}, "`for` must be a number from 0.001 to 60"),
+        ({"fault": "isolate", "victim": "az-z", "for": 5}, "AZ 'az-z' not found"),
+        ({"fault": "isolate", "victim": "az-a", "for": "5"}, "`for` must be a number"),
+        ({"fault": "delay", "victim": "az-a", "for": 5, "ms": True}, "`ms` must be a whole number"),
     ],
 )
 def test_invalid_fault_request_is_refused(request_: dict[str, Any], text: str) -> None:
@@ -240,15 +239,14 @@ def test_invalid_fault_request_is_refused(request_: dict[str, Any], text: str) -
         rules_for(request_, TARGETS)
 
 
-@pytest.mark.parametrize("action", ["cut", "delay"])
-def test_router_with_no_az_is_not_treated_as_part_of_a_faulted_az(action: str) -> None:
+@pytest.mark.parametrize("request_", [{"fault": "isolate"}, {"fault": "delay", "ms": 100}])
+def test_router_with_no_az_is_not_treated_as_part_of_a_faulted_az(request_: dict[str, Any]) -> None:
     targets = FaultTargets(TARGETS.nodes, routers={"r1": ""}, addresses=TARGETS.addresses)
-    request = {"action": action, "seconds": 5, "ms": 100}
     for node, az in targets.nodes.items():
-        rules = rules_for(request | {"target": az}, targets)
+        rules = rules_for(request_ | {"victim": az}, targets)
         assert [name for name, own in rules.items() if any(rule.link.router for rule in own)] == [node]
     with pytest.raises(InvalidFault, match="AZ '' not found"):
-        rules_for(request, targets)
+        rules_for(request_ | {"victim": ""}, targets)
 
 
 class CountedSnapshots:

@@ -250,7 +250,7 @@ def test_fault_injection_targets_include_added_nodes_and_exclude_removed_ones() 
     for routing, reported in ((older, newer), (newer, older)):
         targets = fault_targets_of(SETTINGS, PartitionMap(routing), reported)
         assert targets.addresses == {"n2": "127.0.0.1:7102", "n3": "127.0.0.1:7103", "n4": "127.0.0.1:7104"}
-        assert sorted(rules_for({"action": "cut", "target": "az-a", "seconds": 5}, targets)) == ["n2", "n3", "n4"]
+        assert sorted(rules_for({"fault": "isolate", "victim": "az-a"}, targets)) == ["n2", "n3", "n4"]
     assert list(fault_targets_of(SETTINGS, None, pb.Catalog()).addresses) == ["n1", "n2", "n3"]
 
 

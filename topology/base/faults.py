@@ -91,7 +91,6 @@ class Fault:
     fields: Mapping[str, str | bool]
     # Arguments for `trizone fault NAME`.
     example: str = "n1"
-    aliases: tuple[str, ...] = ()
 
     @property
     def acts_once(self) -> bool:
@@ -195,26 +194,28 @@ FAULTS: Final = (
     Fault("cut", "links", "Drop all traffic between two nodes or AZs, or a node and a router.",
           (_END, replace(_END, name="to"), _DIRECTION, FOR), {"cut": True}, "n1 n2 --for 5"),
     Fault("isolate", "links", "Cut a process or an AZ off from the rest of the cluster.",
-          (*LINKS, FOR), {"cut": True}, "az-b --for 10", aliases=("az",)),
+          (*LINKS, FOR), {"cut": True}, "az-b --for 10"),
     Fault("delay", "links", "Delay the traffic on links, once in each direction, without reordering it.",
-          (*LINKS, replace(_MS, minimum=0, maximum=30_000), _JITTER, FOR),
-          {"latency_ms": "ms", "jitter_ms": "jitter_ms"}, "n1 n2 --ms 200 --jitter-ms 50"),
+          (*LINKS, replace(_MS, minimum=0, maximum=30_000), _JITTER,
+           replace(_PERCENT, name="loss_percent", is_required=False), replace(_RATE, is_required=False), FOR),
+          {"latency_ms": "ms", "jitter_ms": "jitter_ms", "loss_percent": "loss_percent", "bytes_per_s": "bytes_per_s"},
+          "n1 n2 --ms 200 --jitter-ms 50"),
     Fault("loss", "links", "Simulate packet loss. As with TCP, a dropped frame is resent and delays those behind it.",
           (*LINKS, _PERCENT, FOR), {"loss_percent": "percent"}, "n1 n2 --percent 5"),
     Fault("bandwidth", "links", "Limit the bandwidth of links.",
           (*LINKS, _RATE, FOR), {"bytes_per_s": "bytes_per_s"}, "n1 --bytes-per-s 100000"),
     Fault("reset", "links", "Reset connections once. The processes then reconnect.", LINKS, {"reset": True}, "n1 n2"),
     Fault("slow-disk", "nodes", "Slow down every sync of a node's log.",
-          (_NODE, _MS, FOR), {"sync_delay_ms": "ms"}, "n1 --ms 100", aliases=("slow_sync",)),
+          (_NODE, _MS, FOR), {"sync_delay_ms": "ms"}, "n1 --ms 100"),
     Fault("hang-reads", "nodes", "Make a node's disk reads hang, with nothing cached. It gives up its leaderships.",
-          (_NODE, FOR), {"reads_hang": True}, aliases=("hung_reads",)),
+          (_NODE, FOR), {"reads_hang": True}),
     Fault("fail-sync", "nodes", "Make a node's next disk sync fail. The node then exits with status 1.",
-          (_NODE, FOR), {"sync_fails": True}, aliases=("sync_failure",)),
+          (_NODE, FOR), {"sync_fails": True}),
     Fault("full-disk", "nodes", "Make a node's next write fail as on a full disk. The node then exits with status 1.",
-          (_NODE, FOR), {"disk_full": True}, aliases=("write_failure",)),
+          (_NODE, FOR), {"disk_full": True}),
     Fault("clock", "nodes", "Skew a node's clocks. Negative values set them back or slow them down.",
           (_NODE, _OFFSET, _DRIFT, FOR), {"clock_offset_ms": "offset_ms", "clock_drift_ppm": "drift_ppm"},
-          "n1 --offset-ms=-30000", aliases=("clock_skew",)),
+          "n1 --offset-ms=-30000"),
     Fault("request", "requests", "Inject a fault into selected DynamoDB requests.",
           _REQUEST_PARAMETERS, {}, "lost-response --operation UpdateItem"),
 )
@@ -240,9 +241,9 @@ def normalized(given: Arguments) -> dict[str, Any]:
 
 
 def find_fault(name: object) -> Fault:
-    """Return the fault with this name or alias. Raises InvalidFault."""
+    """Return the fault with this name. Raises InvalidFault."""
     for fault in FAULTS:
-        if fault_name(name) in map(fault_name, (fault.name, *fault.aliases)):
+        if fault_name(name) == fault.name:
             return fault
     raise InvalidFault(f"unknown fault {name!r}{expected_one_of(str(name), [fault.name for fault in FAULTS])}")
 
