@@ -20,7 +20,6 @@ from topology.placement.partition_tree import CAUSES, branches, family_of
 from topology.placement.splits import child_at
 from wire import catalog_pb2 as pb
 from wire.data_pb2 import NodeStatus
-from wire.levels import SPLITS_LEVEL, needs_finished_upgrade
 
 
 class SplitBridge(LoopBridge):
@@ -37,8 +36,6 @@ class SplitBridge(LoopBridge):
     async def _split(self, request: Json) -> Json:
         cluster, plan = self._cluster, plan_of(request)
         await cluster.confirm()
-        if cluster.copy.level < SPLITS_LEVEL:
-            raise validation(needs_finished_upgrade("Partition splits"))
         plan.count_max = cluster.settings.partitions.count_limit
         result = await cluster.command(pb.CatalogCommand(split_partition=plan))
         if result.outcome != pb.CATALOG_OK:

@@ -207,8 +207,6 @@ COUNTED_TABLES_MAX = 4_096
 
 # Streams in the catalog, including disabled ones that are still readable. At the limit, no stream can be enabled.
 STREAMS_MAX = 50_000
-# The limit until an upgrade is finished, while every change still stores and sends the whole catalog.
-STREAMS_MAX_BEFORE_UPGRADE = 5000
 # Streams of backups, point-in-time recovery and replicas. Each of them has a job.
 RECORDINGS_MAX = 5000
 # Stream records that are encoded as JSON before yielding to the event loop, which takes about 1 ms.

@@ -42,7 +42,7 @@ def _all_operations() -> OperationSet:
     for feature in FEATURES:
         own = [name for name in feature.tasks if name.partition(".")[0] not in CORE_OPERATIONS.runs]
         tasks = {name: partial(run_as_task, name) for name in own}
-        served = served.extended({**feature.operations, **tasks}, feature.levels)
+        served = served.extended({**feature.operations, **tasks})
     return served
 
 

@@ -28,7 +28,6 @@ from topology.catalog.global_tables import REPLICATION, others_of, own_member
 from topology.catalog.reset import RETIRED_IDS_MAX, can_retire, is_needed
 from topology.catalog.tables import SYSTEM_REGION, TableInfo
 from wire import catalog_pb2 as pb
-from wire.levels import EMPTYING_LEVEL, is_command_allowed, needs_finished_upgrade
 
 # How long a job, such as a function in the middle of a batch, gets to stop before it loses its lease.
 STOP_S_MAX: Final = 3.0
@@ -107,8 +106,6 @@ async def _has_user_errors(cluster: Cluster) -> bool:
 
 
 def _check(cluster: Cluster, request: ResetRequest) -> None:
-    if not is_command_allowed(pb.CatalogCommand(reset=pb.Reset()), cluster.copy.level):
-        raise validation(needs_finished_upgrade("Reset"))
     for table in user_tables(cluster):
         for member in others_of(table.global_table) if table.global_table is not None else ():
             if not cluster.regions.is_local(member.region) and member.region not in request.regions:
@@ -119,14 +116,14 @@ def _check(cluster: Cluster, request: ResetRequest) -> None:
 
 
 async def _reset_catalog(cluster: Cluster, request: ResetRequest) -> None:
-    command = pb.Reset(number=cluster.copy.catalog.resets + 1, keeps_backups=request.keeps_backups)
-    if cluster.copy.level >= EMPTYING_LEVEL:
-        command.MergeFrom(
-            pb.Reset(kept=request.kept, has_one_router=_is_alone(cluster, request), now_ms=cluster.clock.wall_ms())
-        )
-    result = await cluster.command(pb.CatalogCommand(reset=command))
-    if result.outcome != pb.CATALOG_OK:
-        raise validation("a node does not support reset; run `trizone upgrade`")
+    command = pb.Reset(
+        number=cluster.copy.catalog.resets + 1,
+        keeps_backups=request.keeps_backups,
+        kept=request.kept,
+        has_one_router=_is_alone(cluster, request),
+        now_ms=cluster.clock.wall_ms(),
+    )
+    await cluster.command(pb.CatalogCommand(reset=command))
 
 
 async def _wait_until_settled(cluster: Cluster, tables: list[TableInfo]) -> None:

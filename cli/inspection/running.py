@@ -10,7 +10,6 @@ from local.clients.status_probe import NodeProbe
 from local.data_dir.folder import ClusterFolder
 from local.data_dir.ownership import require_own_ports
 from topology.settings.certificates import operator_certificates
-from wire.levels import COMPARISONS_LEVEL, needs_finished_upgrade
 
 
 def compare_running(data: Path, partition: int | None) -> Iterator[PartitionComparison]:
@@ -24,9 +23,6 @@ def compare_running(data: Path, partition: int | None) -> Iterator[PartitionComp
             if not probe.layout.partitions:
                 reasons = "".join(f"; {node}: {reason}" for node, reason in down.items())
                 raise CommandError(f"no node reports the cluster's partitions{reasons}", hint=folder.commands.status)
-            if probe.layout.level < COMPARISONS_LEVEL:
-                message = needs_finished_upgrade("The comparison of running replicas")
-                raise CommandError(message, hint=folder.commands.finish_upgrade)
             wanted = {placed.id for placed in probe.layout.partitions} if partition is None else {partition}
             if wanted <= compared:
                 return

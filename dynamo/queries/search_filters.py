@@ -59,9 +59,7 @@ def entry_filter(expressions: Mapping[str, Any]) -> EntryTest:
     if text := expressions.get("filter"):
         bindings = Bindings(expressions["names"], expressions["values"])
         return _compile(parse_condition(text, SEARCH_CONDITION).node, bindings)
-    # Below SEARCH_FILTERS_LEVEL, routers send only equalities. They are exact, so that old and new nodes agree.
-    required = expressions.get("conditions", {}).items()
-    return lambda item: bool(required <= item.items())
+    return lambda _item: True
 
 
 def _compile(node: ConditionNode, bindings: Bindings) -> EntryTest:

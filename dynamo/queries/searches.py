@@ -50,11 +50,6 @@ class Search:
     # The equalities outside any OR or NOT.
     required: tuple[Term, ...]
 
-    def as_equalities(self) -> Item | None:
-        """Return the required value of each attribute, or None if the condition cannot be expressed that way."""
-        equalities = {term.attribute: term.values[0] for term in self.required}
-        return equalities if len(equalities) == len(self.terms) else None
-
 
 def parse_search(request: Mapping[str, Any], values: Item | None) -> Search:
     """Run the checks that need no table. `values` are the canonical ExpressionAttributeValues. Raises DynamoError."""

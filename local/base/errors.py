@@ -14,7 +14,6 @@ EXIT_FAILED = 1
 EXIT_USAGE = 2
 # The status that shells report for a program that was ended by Ctrl-C.
 EXIT_INTERRUPTED = 130
-_FINISH_UPGRADE = "upgrade finish"
 
 
 class CommandError(Exception):
@@ -22,8 +21,7 @@ class CommandError(Exception):
 
     def __init__(self, message: str, *, hint: str = "", exit_code: int = EXIT_FAILED) -> None:
         super().__init__(message)
-        # If the message already says to finish the upgrade, the caller's usual hint would be misleading.
-        self.hint = "" if _FINISH_UPGRADE in message and _FINISH_UPGRADE not in hint else hint
+        self.hint = hint
         self.exit_code = exit_code
 
 

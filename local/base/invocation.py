@@ -52,7 +52,6 @@ class Commands:
     down: str = f"{NAME} down"
     status: str = f"{NAME} status"
     upgrade: str = f"{NAME} upgrade"
-    finish_upgrade: str = f"{NAME} upgrade finish"
 
 
 DEFAULT_COMMANDS = Commands()

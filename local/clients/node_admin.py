@@ -150,13 +150,12 @@ class Operator:
         """Try each node until the catalog leader responds, and return its reply. Raises CommandError if none does."""
         deadline_s = None
         while True:
-            refusals, silent, is_final = [], list[str](), False
+            refusals, silent = [], list[str]()
             for node, channel in self._channels.items():
                 try:
                     reply = channel.start(method, request, reply_type, COMMAND_TIMEOUT_S).result()
                 except grpc.RpcError as error:
                     refusals.append(f"{node}: {_reason(error)}")
-                    is_final |= error.code() == grpc.StatusCode.FAILED_PRECONDITION
                     silent.append(refusals[-1])
                     continue
                 if reply.accepted or getattr(reply, "reason", ""):
@@ -164,9 +163,6 @@ class Operator:
                 refusals.append(f"{node} is not the catalog leader")
             now_s = SystemClock.monotonic()
             deadline_s = deadline_s or now_s + self._leader_wait_s
-            if is_final:
-                # The cluster's level does not allow the command, so a retry would not help.
-                raise CommandError(f"{failure}: {', '.join(refusals)}", hint=self._commands.finish_upgrade)
             is_stopped = len(silent) == len(self._channels) and not any(TIMED_OUT in reason for reason in silent)
             if is_stopped or now_s >= deadline_s:
                 hint = self._hint(silent, "retry when the catalog has a leader")

@@ -61,9 +61,6 @@ class StreamsApi:
                 raise _NotFound
             if code == "ValidationException":
                 raise CommandError(message, hint=f"{TRIZONE} stream --help", exit_code=EXIT_USAGE)
-            if code == "UnknownOperationException":
-                # The cluster's upgrade is not finished, so every router would return the same error.
-                raise CommandError(message, hint=self._commands.finish_upgrade)
             if code in DENIALS:
                 raise CommandError(message, hint=DENIAL_HINT)
             reasons.append(f"{router_id}: {message or code}")

@@ -11,7 +11,6 @@ from runtime.plurals import counted
 from runtime.texts import printable
 from topology.catalog.throttling import Switches
 from wire import catalog_pb2, data_pb2
-from wire.levels import CAPACITY_LEVEL
 
 # Longer than a router waits for the catalog and the other routers, so that the router's error arrives first.
 TIMEOUT_S: Final = 60.0
@@ -24,7 +23,7 @@ def summary_of(statuses: Iterable[data_pb2.NodeStatus], *, setting: bool) -> Jso
     """Return the default throttling state (`on`) and the number of `exceptions`, or None if no table is throttled."""
     newest = max(statuses, key=lambda status: status.catalog_version, default=data_pb2.NodeStatus())
     switches = Switches(catalog_pb2.Catalog(throttling=newest.throttling), setting=setting)
-    if not switches.is_any_on or newest.cluster_level < CAPACITY_LEVEL:
+    if not switches.is_any_on or not newest.catalog_version:
         return None
     is_on = switches.default.is_on
     return {"on": is_on, "exceptions": sum(entry.is_on != is_on for entry in switches.exceptions().values())}

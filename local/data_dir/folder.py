@@ -196,7 +196,6 @@ class ClusterFolder:
             down=f"{TRIZONE} down{self.option}",
             status=f"{TRIZONE} status{self.option}",
             upgrade=f"{TRIZONE} upgrade{self.option}",
-            finish_upgrade=f"{TRIZONE} upgrade finish{self.option}",
         )
 
     def region(self, name: str) -> ClusterFolder:

@@ -23,19 +23,14 @@ from runtime.spelling import did_you_mean
 from topology.placement import nodes
 from topology.settings.cluster import NodeSettings, RouterSettings
 from wire import catalog_pb2 as pb
-from wire.levels import MEMBERSHIP_LEVEL, needs_finished_upgrade
 
 
 def require_running(surveyor: Surveyor) -> Survey:
-    """Poll the nodes. Raises CommandError unless the cluster is running and upgraded far enough to change its nodes."""
+    """Poll the nodes. Raises CommandError unless the cluster is running and has a catalog."""
     survey, commands = surveyor.poll_running(), surveyor.folder.commands
     statuses = survey.statuses.values()
     if not any(status.catalog_version for status in statuses):
         raise CommandError("the catalog has no leader yet", hint=commands.status)
-    if max(status.cluster_level for status in statuses) < MEMBERSHIP_LEVEL:
-        is_rolled_out = all(status.program_level >= MEMBERSHIP_LEVEL for status in statuses)
-        hint = commands.finish_upgrade if is_rolled_out else f"{commands.upgrade}, then {commands.finish_upgrade}"
-        raise CommandError(needs_finished_upgrade("Changes to the nodes"), hint=hint)
     return survey
 
 

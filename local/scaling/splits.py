@@ -6,7 +6,6 @@ Invariant: the split point is chosen once, before anything is sent, so a retried
 from dataclasses import dataclass
 
 from local.base.errors import EXIT_USAGE, CommandError
-from local.base.invocation import Commands
 from local.clients.console_api import NoResponse, Refused, best_api
 from local.data_dir.folder import ClusterFolder
 from local.status.member_discovery import Survey, Surveyor
@@ -18,7 +17,6 @@ from topology.placement.partition_tree import family_of
 from topology.placement.splits import child_at, middle_of, ring_of
 from topology.status.node_progress import moves_in_progress
 from wire import catalog_pb2
-from wire.levels import SPLITS_LEVEL
 
 LOCATE_TIMEOUT_S = 15.0
 
@@ -53,20 +51,12 @@ def hash_of_key(folder: ClusterFolder, region: str, table: str, key: str) -> byt
 
 
 def layout_to_split(surveyor: Surveyor) -> catalog_pb2.Catalog:
-    """The current layout. Raises CommandError if the cluster is down, or cannot split partitions yet."""
+    """The current layout. Raises CommandError if the cluster is down, or still starting."""
     survey = surveyor.poll_running()
-    require_splits(survey, surveyor.folder.commands)
+    if not survey.layout.nodes:
+        hint = surveyor.folder.commands.status
+        raise CommandError("cannot split a partition: the cluster is still starting", hint=hint)
     return survey.layout
-
-
-def require_splits(survey: Survey, commands: Commands) -> None:
-    """Raises CommandError unless the cluster's level allows splits."""
-    runs_old_program = any(status.program_level < SPLITS_LEVEL for status in survey.statuses.values())
-    if not survey.layout.nodes and not runs_old_program:
-        raise CommandError("cannot split a partition: the cluster is still starting", hint=commands.status)
-    if survey.layout.level < SPLITS_LEVEL:
-        hint = commands.upgrade if runs_old_program else commands.finish_upgrade
-        raise CommandError("cannot split a partition until the cluster's upgrade is finished", hint=hint)
 
 
 def choose_point(layout: catalog_pb2.Catalog, partition: int | None, first_hash: bytes) -> tuple[int, bytes]:

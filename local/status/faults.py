@@ -5,7 +5,6 @@ Invariant: a place that could not be checked is named, so that an empty list is 
 
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from dataclasses import dataclass
 
 from local.base.errors import CommandError
@@ -24,7 +23,6 @@ from topology.status.faults import ActiveFault, failing_routers, injected_faults
 from wire.channels import TIMED_OUT
 from wire.data_pb2 import NodeStatus
 from wire.http2.client import TLS_ERROR
-from wire.levels import FAULT_LIST_LEVEL
 
 RULES_TIMEOUT_S = 2.5
 
@@ -65,12 +63,6 @@ def fault_report(
         rules = {
             name: some for name, some in zip(routers, pool.map(rules_of, routers), strict=True) if some is not None
         }
-    if any(0 < status.cluster_level < FAULT_LIST_LEVEL for status in statuses):
-        gaps.append("replica, index, stream and region delays are not listed until the cluster's upgrade is finished")
-        addresses = {node.id: node.address for node in found.nodes}
-        for status in (status for status in statuses if status.faults and not status.active_faults):
-            with suppress(CommandError), fault_client(folder, addresses[status.node_id]) as client:
-                status.active_faults.extend(client.describe().faults)
     network = Network({node.id: node.az for node in found.nodes}, settings.routing_zones)
     faults = [*_outages(found), *injected_faults(network, statuses, rules)]
     return FaultReport(faults, sorted(gaps), failing_routers(rules))

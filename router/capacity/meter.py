@@ -13,7 +13,6 @@ from router.routing.catalog_copy import CatalogCopy
 from topology.catalog.capacity import account_id, capacity_of, rules_of
 from topology.catalog.tables import SYSTEM_REGION
 from topology.settings.capacity import CapacitySettings
-from wire.levels import REQUEST_METRICS_LEVEL
 
 # Usage records between two drains. Further tables and indexes are not counted.
 USAGES_MAX: Final = 20_000
@@ -69,7 +68,7 @@ class Meter:
             return
         table = self._copy.tables.by_id.get(table_id)
         is_internal = table is not None and table.region == SYSTEM_REGION
-        if not is_internal and self._copy.level >= REQUEST_METRICS_LEVEL and len(self._summaries) < SUMMARIES_MAX:
+        if not is_internal and len(self._summaries) < SUMMARIES_MAX:
             self._before_event()
             self._summaries[table_id, name, operation] = Summary(value)
 

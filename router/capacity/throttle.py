@@ -11,7 +11,6 @@ from topology.catalog.capacity import capacity_of
 from topology.catalog.tables import TableInfo
 from topology.catalog.throttling import Switch, Switches
 from topology.settings.capacity import CapacitySettings
-from wire.levels import CAPACITY_LEVEL
 
 
 class TableAccounts:
@@ -58,14 +57,12 @@ class Throttle:
 
     def is_on(self, table: TableInfo) -> bool:
         """Whether a table is throttled. Unlike `accounts_of`, it changes nothing, so threads may call it."""
-        catalog = self._copy.catalog
-        switch = Switches(catalog, setting=self._settings.throttling).of(table)
-        return switch is not None and catalog.level >= CAPACITY_LEVEL
+        return Switches(self._copy.catalog, setting=self._settings.throttling).of(table) is not None
 
     def _apply_catalog(self) -> None:
         self._partition_map, catalog = self._copy.partition_map, self._copy.catalog
         switches = Switches(catalog, setting=self._settings.throttling)
-        self._switches = switches if switches.is_any_on and catalog.level >= CAPACITY_LEVEL else None
+        self._switches = switches if switches.is_any_on else None
         earlier, self._tables = self._tables, {}
         for table_id, before in earlier.items():
             accounts = self._open(table_id, before)

@@ -19,7 +19,6 @@ from router.transactions.outcome import TransactionOutcome
 from runtime.clock import Clock
 from topology.catalog.tables import TableInfo
 from wire import data_pb2
-from wire.levels import ONE_STEP_TABLES_LEVEL
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,14 +164,10 @@ class Services:
     # Whether the writes of a batch may be sent as one operation, and so share one result.
     shares_rows: bool = True
     # Whether this is the only process that serves clients, in a temporary cluster that does not sync.
+    # Creating or deleting a table then need not wait for other routers (docs/decisions/0040).
     is_lone_test_router: bool = False
     # Set by Operations, for operations that authorize the parts of a request one by one.
     authorize: Authorize = refuse_checked_callers
-
-    @property
-    def changes_tables_in_one_step(self) -> bool:
-        """Whether creating or deleting a table need not wait for other routers (docs/decisions/0040)."""
-        return self.is_lone_test_router and self.copy.level >= ONE_STEP_TABLES_LEVEL
 
     @property
     def must_start_encryption(self) -> bool:

@@ -1,7 +1,7 @@
 """Sends a command to the catalog group and passes its result to a callback.
 
-After an unknown outcome, a command is retried only if the caller can interpret the result of a retry. For example, the
-UUID of a CreateTable identifies a table that an earlier attempt created.
+After an unknown outcome, a command is retried, so the caller must be able to interpret the result of a retry. For
+example, the UUID of a CreateTable identifies a table that an earlier attempt created.
 """
 
 from collections.abc import Callable
@@ -27,7 +27,7 @@ class CatalogPending(Pending):
         command: bytes,
         deadline_s: float,
         on_result: OnResult,
-        on_retry_result: OnResult | None,
+        on_retry_result: OnResult,
         *,
         may_have_happened: bool = False,
     ) -> None:
@@ -50,9 +50,9 @@ class CatalogPending(Pending):
         self._services.run_guarded(self._call, lambda: self._on_result(catalog_pb2.CatalogResult.FromString(encoded)))
 
     def give_up(self, failure: Failure) -> None:
-        """Retry a command with an unknown outcome until the deadline, if the caller allows it. Or fail the call."""
+        """Retry a command with an unknown outcome until the deadline, or fail the call."""
         left_s = self.deadline_s - self._services.clock.monotonic()
-        if failure is Failure.UNKNOWN and self._on_retry_result is not None and left_s > 0:
+        if failure is Failure.UNKNOWN and left_s > 0:
             self._services.port.submit(
                 CatalogPending(
                     self._services,
@@ -74,9 +74,9 @@ def submit_command(
     call: Call,
     command: catalog_pb2.CatalogCommand,
     on_result: OnResult,
-    on_retry_result: OnResult | None,
+    on_retry_result: OnResult,
 ) -> None:
-    """`on_retry_result` gets the result instead if an earlier attempt may have been applied. None forbids retries."""
+    """`on_retry_result` gets the result instead if an earlier attempt may have been applied."""
     deadline_s = services.port.new_deadline_s()
     encoded = command.SerializeToString()
     services.port.submit(CatalogPending(services, call, encoded, deadline_s, on_result, on_retry_result))

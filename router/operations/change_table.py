@@ -23,7 +23,6 @@ from router.routing.pending import Failure
 from topology.catalog.table_changes import CHANGE_IDS_MAX
 from topology.catalog.tables import CREATING, DELETING, TableInfo, TablesByName, tables_of
 from wire import catalog_pb2 as pb
-from wire.levels import CHANGE_IDS_LEVEL
 
 # The settings that affect authorization. See router.access.resources.
 _ACCESS_SETTINGS: Final = ("ResourcePolicy", "Tags", "StreamSettings")
@@ -149,10 +148,8 @@ class _ChangeRun:
         if change.global_table is None and table.global_table is not None:
             group = with_shared_change(table, table.global_table, command.change_table, self._services.clock.wall_ms())
             command.change_table.global_table.CopyFrom(group)
-        on_retry_result = None
-        if self._services.copy.level >= CHANGE_IDS_LEVEL:
-            command.change_table.change_id = self._services.write_ids.next()
-            on_retry_result = partial(self._handle_retry_result, table=table)
+        command.change_table.change_id = self._services.write_ids.next()
+        on_retry_result = partial(self._handle_retry_result, table=table)
         submit_command(self._services, self._call, command, partial(self._handle_result, table=table), on_retry_result)
 
     def _handle_retry_result(self, result: pb.CatalogResult, table: TableInfo) -> None:

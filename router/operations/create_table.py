@@ -22,11 +22,10 @@ from router.operations.index_updates import IN_USE
 from router.operations.resource_policy import new_policy
 from router.operations.stream_specification import new_stream, stream_settings
 from router.operations.table_description import LAST_ON_DEMAND_MS, describe
-from router.operations.tables import locate_table, require_level
+from router.operations.tables import locate_table
 from router.operations.tasks import run_as_task
 from topology.catalog.tables import CREATING, SYSTEM_REGION, TableInfo, TablesByName
 from wire import catalog_pb2 as pb
-from wire.levels import VECTORS_LEVEL
 
 # The limit for the cluster's internal tables. The setting `limits.tables_max` applies only to clients' tables.
 _INTERNAL_TABLES_MAX: Final = 100
@@ -42,7 +41,7 @@ def create_table(services: Services, call: Call, request: dict[str, Any]) -> Non
     if wanted.key_id or services.must_start_encryption:
         run_as_task("CreateTable", services, call, request)
     else:
-        submit_creation(services, call, create_command(services, call, wanted, services.new_uuid()))
+        submit_creation(services, call, create_command(services, call.region, wanted, services.new_uuid()))
 
 
 def submit_creation(services: Services, call: Call, command: pb.CreateTable) -> None:
@@ -51,14 +50,12 @@ def submit_creation(services: Services, call: Call, command: pb.CreateTable) -> 
     def on_result(result: pb.CatalogResult) -> None:
         _created(services, call, result, command.name, command.uuid)
 
-    command.has_one_router = services.changes_tables_in_one_step
+    command.has_one_router = services.is_lone_test_router
     submit_command(services, call, pb.CatalogCommand(create_table=command), on_result, on_result)
 
 
-def create_command(services: Services, call: Call, wanted: CreateTableRequest, uuid: str) -> pb.CreateTable:
+def create_command(services: Services, region: str, wanted: CreateTableRequest, uuid: str) -> pb.CreateTable:
     """Build the catalog command for a parsed CreateTable request."""
-    if any(index.vector is not None for index in wanted.indexes):
-        require_level(services, call, VECTORS_LEVEL, "Vector indexes")
     schema = wanted.key_schema
     now_ms = services.clock.wall_ms()
     settings = dict(wanted.settings)
@@ -68,17 +65,17 @@ def create_command(services: Services, call: Call, wanted: CreateTableRequest, u
         settings["ResourcePolicy"] = new_policy(wanted.policy, None, now_ms)
     streams = []
     if wanted.stream is not None:
-        streams.append(new_stream(services, call, wanted.name, wanted.stream["StreamViewType"]))
+        streams.append(new_stream(services, wanted.name, wanted.stream["StreamViewType"]))
         settings |= stream_settings(streams[0], wanted.stream)
     return pb.CreateTable(
         name=wanted.name,
-        region=call.region,
+        region=region,
         partition_key=key_message(schema.partition),
         sort_key=None if schema.sort is None else key_message(schema.sort),
         created_at_ms=now_ms,
         uuid=uuid,
         settings_json=orjson.dumps(settings),
-        tables_max=_INTERNAL_TABLES_MAX if call.region == SYSTEM_REGION else services.tables_max,
+        tables_max=_INTERNAL_TABLES_MAX if region == SYSTEM_REGION else services.tables_max,
         indexes=index_messages(wanted.indexes),
         streams=streams,
     )

@@ -24,7 +24,7 @@ from wire import catalog_pb2 as pb
 
 
 def delete_table(services: Services, call: Call, request: dict[str, Any]) -> None:
-    if not (call.catalog_confirmed or services.changes_tables_in_one_step):
+    if not (call.catalog_confirmed or services.is_lone_test_router):
         # Another router may have replaced the table.
         raise NeedsCatalog
     table = find_any(services, call, request["TableName"])
@@ -46,7 +46,7 @@ def _delete(services: Services, call: Call, table: TableInfo, attempts_left: int
     if table.global_table is not None:
         check_leaving(table.global_table, services.clock.wall_ms())
     command = pb.DeleteTable(name=table.name, region=table.region, table_id=table.table_id, if_revision=table.revision)
-    command.has_one_router = services.changes_tables_in_one_step
+    command.has_one_router = services.is_lone_test_router
 
     def on_result(result: pb.CatalogResult) -> None:
         if result.outcome == pb.CATALOG_CONFLICT and attempts_left:

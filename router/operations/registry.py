@@ -41,7 +41,6 @@ from router.operations.update_item import update_item
 from router.routing.catalog_reader import Confirmed
 from runtime.logs import get_logger
 from runtime.memory import LARGE_BYTES_MIN
-from wire.levels import STREAMS_LEVEL, TRANSACTIONS_LEVEL, needs_finished_upgrade
 
 log = get_logger()
 
@@ -71,31 +70,25 @@ _RUNS: Final[dict[str, Run]] = {
     **CONTROL_OPERATIONS,
     **STREAM_OPERATIONS,
 }
-# The cluster level that an operation requires. It is rejected until every process in the cluster supports it.
-_LEVELS: Final = {
-    **dict.fromkeys(("ExecuteTransaction", "TransactGetItems", "TransactWriteItems"), TRANSACTIONS_LEVEL),
-    **dict.fromkeys(STREAM_OPERATIONS, STREAMS_LEVEL),
-}
 
 
 class OperationSet:
-    """The operations that a router serves, and the cluster level that each requires, if any."""
+    """The operations that a router serves."""
 
-    def __init__(self, runs: Mapping[str, Run], levels: Mapping[str, int]) -> None:
+    def __init__(self, runs: Mapping[str, Run]) -> None:
         self.runs = runs
-        self.levels = levels
         # Index 0 counts unknown targets, because client input must not become a metric label.
         self.metric_names = ("unknown", *runs)
 
-    def extended(self, runs: Mapping[str, Run], levels: Mapping[str, int]) -> OperationSet:
+    def extended(self, runs: Mapping[str, Run]) -> OperationSet:
         """Return a copy of this set with more operations. The existing ones keep their metric indexes."""
         if twice := self.runs.keys() & runs.keys():
             raise ValueError(f"operations registered twice: {', '.join(sorted(twice))}")
-        return OperationSet({**self.runs, **runs}, {**self.levels, **levels})
+        return OperationSet({**self.runs, **runs})
 
 
 # server.features adds the operations of the features.
-CORE_OPERATIONS: Final = OperationSet(_RUNS, _LEVELS)
+CORE_OPERATIONS: Final = OperationSet(_RUNS)
 
 
 def target_of(name: str) -> bytes:
@@ -182,16 +175,14 @@ class Operations:
         self._loads: Callable[[bytes], Any] = parse_body
         self._large: Callable[[Call], None] | None = None
         self._large_calls: LargeCalls | None = None
-        entries = {
+        self._entries = {
             target_of(name): _Entry(metric, name, run)
             for metric, (name, run) in enumerate(served.runs.items(), start=1)
         }
-        # Operations that require a cluster level are kept separately, so that the others skip the level check.
-        self._gated = {target: entry for target, entry in entries.items() if entry.name in served.levels}
-        self._entries = {target: entry for target, entry in entries.items() if entry.name not in served.levels}
         self.services = replace(make_services(self), authorize=authorize)
         if self.services.accepts_empty_parameters:
-            entries[target_of("ExecuteStatement")].validator = validator_for("ExecuteStatement", "Parameters")
+            entry = self._entries[target_of("ExecuteStatement")]
+            entry.validator = validator_for("ExecuteStatement", "Parameters")
 
     def read_in_threads(self, calls: LargeCalls) -> None:
         """Make `calls` parse large requests on its threads from now on. Call this only once."""
@@ -229,13 +220,9 @@ class Operations:
 
     def dispatch(self, target: bytes, call: Call) -> None:
         """Run one call. Never raises. Hot path."""
-        entry = self._entries.get(target) or self._gated_entry(target)
+        entry = self._entries.get(target)
         if entry is None:
-            if target in self._gated and not call.catalog_confirmed:
-                # This router's cluster level may be stale if it has just started or missed the end of an upgrade.
-                self.retry(call)
-            else:
-                call.fail(self._unknown(target))
+            call.fail(unknown_operation(""))
             return
         call.metric = entry.metric
         if len(call.body) > limits.LIGHT_TEXTS_BYTES_MAX:
@@ -259,16 +246,6 @@ class Operations:
             call.fail(serialization())
         except Exception as error:
             self.failed(call, self._serialization_first(entry.validator, call.body, error))
-
-    def _gated_entry(self, target: bytes) -> _Entry | None:
-        """Return the operation if the cluster level is high enough for it. Cache it then, since the level never
-        falls.
-        """
-        entry = self._gated.get(target)
-        if entry is None or self.services.copy.level < self._served.levels[entry.name]:
-            return None
-        self._entries[target] = entry
-        return entry
 
     def _serialization_first(self, validator: RequestValidator, body: bytes, error: Exception) -> Exception:
         """Return the body's JSON type error if it has one, otherwise `error`. Type errors take precedence."""
@@ -314,11 +291,6 @@ class Operations:
         else:
             self.on_defect(call, error)
             call.fail(internal_server_error())
-
-    def _unknown(self, target: bytes) -> DynamoError:
-        if target in self._gated:
-            return DynamoError("UnknownOperationException", needs_finished_upgrade(self._gated[target].name))
-        return unknown_operation("")
 
     def retry(self, call: Call) -> None:
         """Run the call again after a strong catalog read."""

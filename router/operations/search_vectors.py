@@ -25,12 +25,11 @@ from router.operations.metering import CAPACITY_MODES
 from router.operations.parameters import ParameterNames, canonical_values
 from router.operations.range_pages import eventual_read_kind
 from router.operations.search_limit import SizeSamples
-from router.operations.tables import denied, find_active, require_level
+from router.operations.tables import denied, find_active
 from router.routing.partition_map import RangeSlice
 from router.routing.pending import Failure
 from topology.catalog.tables import TableInfo
 from wire import data_pb2
-from wire.levels import SEARCH_FILTERS_LEVEL
 
 _PARAMETERS: Final = ParameterNames(("ProjectionExpression", SEARCH_CONDITION), ())
 
@@ -53,12 +52,9 @@ def search_vectors(services: Services, call: Call, request: dict[str, Any]) -> N
     _SearchRun(services, call, request, search, table, index).begin()
 
 
-def _expressions(services: Services, call: Call, request: dict[str, Any], search: Search) -> bytes:
-    """Return the JSON that is sent with each page, in a form that every node understands."""
+def _expressions(request: dict[str, Any], search: Search) -> bytes:
+    """Return the JSON that is sent with each page."""
     texts = {"projection": request.get("ProjectionExpression"), "names": request.get("ExpressionAttributeNames")}
-    if services.copy.level < SEARCH_FILTERS_LEVEL and (equalities := search.as_equalities()) is not None:
-        return orjson.dumps({**texts, "conditions": equalities})
-    require_level(services, call, SEARCH_FILTERS_LEVEL, "Search conditions other than one equality per attribute")
     return orjson.dumps({**texts, "filter": request.get(SEARCH_CONDITION), "values": search.values})
 
 
@@ -107,7 +103,7 @@ class _SearchRun:
             top_k=request["TopK"],
             below=math.inf,
         )
-        self._expressions = _expressions(services, call, request, search)
+        self._expressions = _expressions(request, search)
         # The distance and item JSON of the best matches so far, best first. Items beyond the response limit are empty.
         self._best: list[tuple[float, bytes]] = []
         self._entries_read = self._bytes_read = 0

@@ -9,23 +9,18 @@ from typing import Any
 from dynamo.errors import invalid_parameter, limit_exceeded, resource_in_use, validation
 from dynamo.streams.names import IMAGES, stream_arn, stream_label
 from router import limits
-from router.operations.call import Call, NeedsCatalog, Services
+from router.operations.call import NeedsCatalog, Services
 from router.operations.change_table import TableChange
 from router.operations.index_updates import IN_USE
-from router.operations.tables import require_level
 from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
-from wire.levels import CATALOG_CHANGES_LEVEL, STREAMS_LEVEL
 
 
-def new_stream(services: Services, call: Call, table_name: str, view_type: str, consumer: str = "") -> pb.Stream:
-    """Build a stream for a catalog command. Raises LimitExceededException, or ValidationException during an upgrade."""
-    require_level(services, call, STREAMS_LEVEL, "Streams")
-    is_upgraded = services.copy.level >= CATALOG_CHANGES_LEVEL
-    streams_max = limits.STREAMS_MAX if is_upgraded else limits.STREAMS_MAX_BEFORE_UPGRADE
-    if len(services.copy.streams) >= streams_max:
+def new_stream(services: Services, table_name: str, view_type: str, consumer: str = "") -> pb.Stream:
+    """Build a stream for a catalog command. Raises LimitExceededException."""
+    if len(services.copy.streams) >= limits.STREAMS_MAX:
         raise limit_exceeded(
-            f"Subscriber limit exceeded: There is a limit of {streams_max} streams, including disabled "
+            f"Subscriber limit exceeded: There is a limit of {limits.STREAMS_MAX} streams, including disabled "
             "streams whose retention period has not expired"
         )
     # The creation time is the stream's label, so it must be later than earlier streams' despite clock skew.
@@ -42,7 +37,7 @@ def stream_settings(stream: pb.Stream, wanted: dict[str, Any]) -> dict[str, Any]
     return {"StreamSpecification": wanted, "LatestStreamLabel": stream_label(stream.created_at_ms)}
 
 
-def plan_stream(services: Services, call: Call, table: TableInfo, wanted: dict[str, Any], change: TableChange) -> None:
+def plan_stream(services: Services, table: TableInfo, wanted: dict[str, Any], change: TableChange) -> None:
     """Add enabling or disabling the table's stream to `change`. Raises DynamoError."""
     settings = change.settings = dict(table.settings if change.settings is None else change.settings)
     if wanted["StreamEnabled"] == ("StreamSpecification" in settings):
@@ -53,7 +48,7 @@ def plan_stream(services: Services, call: Call, table: TableInfo, wanted: dict[s
     if table.has_unsettled_stream:
         raise resource_in_use(f"{IN_USE}A stream is being enabled or disabled: {table.name}")
     if wanted["StreamEnabled"]:
-        stream = new_stream(services, call, table.name, wanted["StreamViewType"])
+        stream = new_stream(services, table.name, wanted["StreamViewType"])
         change.enable_streams.append(stream)
         settings |= stream_settings(stream, wanted)
         return

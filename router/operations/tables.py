@@ -10,7 +10,6 @@ from router.operations.call import Call, NeedsCatalog, Services, operation_of
 from topology.catalog.tables import SYSTEM_REGION as SYSTEM_REGION
 from topology.catalog.tables import TableInfo, TablesByName
 from wire import catalog_pb2 as pb
-from wire.levels import needs_finished_upgrade
 
 
 def one_account() -> str:
@@ -116,12 +115,6 @@ def denied(call: Call, error: DynamoError | None = None) -> Exception:
     if call.catalog_confirmed:
         return error or resource_not_found()
     return NeedsCatalog()
-
-
-def require_level(services: Services, call: Call, level: int, feature: str) -> None:
-    """Raise NeedsCatalog, and then ValidationException, if an unfinished upgrade keeps the cluster below `level`."""
-    if services.copy.level < level:
-        raise denied(call, validation(needs_finished_upgrade(feature)))
 
 
 def find_any(services: Services, call: Call, given: str, not_found: DynamoError | None = None) -> TableInfo:

@@ -29,11 +29,9 @@ from router.operations.table_description import (
     index_settings,
     warm_throughput,
 )
-from router.operations.tables import require_level
 from router.operations.tasks import run_as_task
 from router.operations.throughput_changes import PROVISIONED_SINCE_MS, with_other_mode, with_throughput, with_warm
 from topology.catalog.tables import TableInfo
-from wire.levels import CLASS_CHANGES_LEVEL, REGIONS_LEVEL, VECTORS_LEVEL
 
 # The task that handles SSESpecification. The task "UpdateTable" handles ReplicaUpdates.
 UPDATE_ENCRYPTION: Final = "UpdateTable.SSESpecification"
@@ -49,21 +47,18 @@ def update_table(services: Services, call: Call, request: dict[str, Any]) -> Non
     """Validate and apply an UpdateTable request. Respond once this router's catalog copy shows the change."""
     check_update_table(request)
     if "ReplicaUpdates" in request:
-        require_level(services, call, REGIONS_LEVEL, "Global tables")
         run_as_task("UpdateTable", services, call, request)
         return
     if request.get("SSESpecification"):
         run_as_task(UPDATE_ENCRYPTION, services, call, request)
         return
-    if request.get("VectorIndexUpdates"):
-        require_level(services, call, VECTORS_LEVEL, "Vector indexes")
     clock = services.clock
 
     def plan(table: TableInfo) -> TableChange:
         change = plan_update(table, request, clock.wall_ms())
         if "StreamSpecification" in request:
-            plan_stream(services, call, table, request["StreamSpecification"], change)
-        if "TableClass" in request and change.settings is not None and services.copy.level >= CLASS_CHANGES_LEVEL:
+            plan_stream(services, table, request["StreamSpecification"], change)
+        if "TableClass" in request and change.settings is not None:
             _count_class_change(table.settings, change.settings)
         return change
 

@@ -16,7 +16,6 @@ from topology.catalog.region_links import link_between
 from topology.settings.cluster import ClusterSettings
 from topology.settings.regions import REGION_NAME, REGION_NAME_RULE
 from wire import regions_pb2 as pb
-from wire.levels import REGIONS_LEVEL
 
 __all__ = ["RegionCall", "RegionUnreachable", "Regions"]
 
@@ -123,17 +122,12 @@ class Regions:
         return await self._serve_here(request)
 
     async def _require_link(self, request: pb.RegionRequest, here: str) -> None:
-        if self._copy.level < REGIONS_LEVEL:
-            # A process that has just started has not loaded the cluster level yet.
+        if not self._copy.version:
+            # A process that has just started has not loaded the state of the links yet.
             try:
                 await self._confirm()
             except DynamoError as error:
                 raise RegionUnreachable(f"the nodes of {here} are not responding") from error
-        if self._copy.level < REGIONS_LEVEL:
-            raise RegionUnreachable(
-                f"the cluster of {here} is at cluster level {self._copy.level}, but global tables require"
-                f" level {REGIONS_LEVEL}; finish its upgrade (trizone upgrade finish)"
-            )
         link = link_between(self._copy.region_links, request.source, request.target)
         if link.is_paused and not request.method.startswith(_STATUS_PREFIX):
             raise RegionUnreachable("the link is paused")

@@ -14,7 +14,6 @@ from services.global_tables.groups import change_same_table
 from services.jobs.cluster import Cluster
 from topology.catalog.global_tables import replicas_of
 from topology.catalog.tables import TableInfo
-from wire.levels import CAPACITY_LEVEL, needs_finished_upgrade
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,8 +76,6 @@ class ScalingCall:
         """Apply `plan` to the target's latest state. Raises `missing` if its table or index is gone."""
         if target is None:
             raise missing
-        if self.cluster.copy.level < CAPACITY_LEVEL:
-            raise validation(needs_finished_upgrade("Auto scaling"))
 
         def plan_table(table: TableInfo) -> TableChange | None:
             if (current := target_of(table, target.address)) is None:

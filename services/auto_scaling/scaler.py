@@ -24,7 +24,6 @@ from services.global_tables.groups import change_same_table
 from services.jobs.cluster import Cluster
 from services.jobs.waiting import take_signal
 from topology.catalog.tables import TableInfo
-from wire.levels import CAPACITY_LEVEL
 
 log = get_logger()
 
@@ -67,7 +66,7 @@ class Scaler:
 
     def _current_targets(self) -> dict[tuple[int, bool], Target]:
         copy = self._cluster.copy
-        if self._catalog_version != copy.version and copy.level >= CAPACITY_LEVEL:
+        if self._catalog_version != copy.version:
             self._catalog_version = copy.version
             tables = copy.tables.with_background_work.values()
             found = (target for table in tables if table.is_active for target in targets_of(table))

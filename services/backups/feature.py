@@ -6,7 +6,6 @@ from services.backups import backup_api, recovery_api, restore_api
 from services.jobs.feature import Feature
 from services.jobs.kinds import Kind, UrgentWork, cancel_on_stop, cancellable
 from topology.base import job_kinds
-from wire.levels import BACKUPS_LEVEL
 
 
 def _job_kinds() -> dict[str, Kind]:
@@ -29,8 +28,5 @@ def _job_kinds() -> dict[str, Kind]:
 
 BACKUPS: Final = Feature(
     tasks=backup_api.HANDLERS | recovery_api.HANDLERS | restore_api.HANDLERS,
-    levels=dict.fromkeys(
-        ("CreateBackup", "DeleteBackup", "UpdateContinuousBackups", *restore_api.HANDLERS), BACKUPS_LEVEL
-    ),
     job_kinds=_job_kinds,
 )

@@ -21,7 +21,6 @@ from services.jobs.cluster import Cluster
 from services.jobs.table import Job, begun_jobs, jobs_in_catalog
 from services.kms.root import start_encryption
 from topology.base.job_kinds import BACKUP, READERS, TAKE_BACKUP, UPKEEP
-from wire.levels import BACKUPS_LEVEL
 
 # The timeout for listing the archive. After it, ListBackups returns only the backups that already have records.
 LISTING_S_MAX: Final = 3.0
@@ -75,7 +74,7 @@ async def _adopt(cluster: Cluster, unknown_ids: list[str]) -> tuple[list[Job], l
     manifests: list[Manifest] = []
     problems = []
     store = EncryptedArchive(cluster.stores.archive, cluster.root_key)
-    for backup_id in unknown_ids if cluster.copy.level >= BACKUPS_LEVEL else ():
+    for backup_id in unknown_ids:
         try:
             with suppress(Damaged):
                 manifests.append(await cluster.offload(read_manifest, store, backup_id))

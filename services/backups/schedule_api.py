@@ -8,13 +8,12 @@ from typing import Annotated, Final
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from dynamo.arns import table_arn
-from dynamo.errors import limit_exceeded, resource_in_use, resource_not_found, service_unavailable, validation
+from dynamo.errors import limit_exceeded, resource_in_use, resource_not_found, validation
 from runtime.json_type import Json
 from services.backups.timetable import KEEP_MAX, Timetable
 from services.jobs.cluster import Cluster
 from services.jobs.table import Job
 from topology.base.job_kinds import SCHEDULE
-from wire.levels import BACKUPS_LEVEL, needs_finished_upgrade
 
 # The number of schedules is limited because each one renews a lease every second.
 SCHEDULES_MAX: Final = 100
@@ -64,8 +63,6 @@ async def change_schedule(cluster: Cluster, region: str, request: Json) -> Json:
 
 async def _spec(cluster: Cluster, region: str, wanted: _ScheduleRequest, cron: str) -> Json:
     cluster.require_archive()
-    if cluster.copy.level < BACKUPS_LEVEL:
-        raise service_unavailable(needs_finished_upgrade("Backup schedules"))
     if cluster.copy.tables.find(region, wanted.table) is None:
         raise resource_not_found(f"Table not found: {wanted.table}")
     now_ms = cluster.clock.wall_ms()

@@ -14,7 +14,6 @@ from services.jobs.table import Job
 from topology.base.job_kinds import RECOVERY
 from topology.catalog.tables import TableInfo
 from wire import catalog_pb2
-from wire.levels import DEFERRED_ROWS_LEVEL
 
 # Each recording may store another copy of every write.
 RECORDINGS_OF_TABLE_MAX: Final = 50
@@ -34,9 +33,8 @@ def new_recording(cluster: Cluster, table: TableInfo, job: Job) -> catalog_pb2.S
             f"Subscriber limit exceeded: Only {RECORDINGS_OF_TABLE_MAX} backups of a table can be created at a time, "
             f"and {limits.RECORDINGS_MAX} backups and tables with recovery can be recorded"
         )
-    defers_rows = cluster.copy.level >= DEFERRED_ROWS_LEVEL
     return catalog_pb2.Stream(
-        view=catalog_pb2.StreamView(for_archive=True, old_image=job.kind == RECOVERY, defers_rows=defers_rows),
+        view=catalog_pb2.StreamView(for_archive=True, old_image=job.kind == RECOVERY, defers_rows=True),
         created_at_ms=cluster.clock.wall_ms(),
         consumer=recording_name(job.kind, job.id),
         job_json=job.for_catalog(),

@@ -26,7 +26,6 @@ from services.jobs.leases import Lease
 from services.jobs.table import Job
 from topology.base.job_kinds import BACKUP
 from wire import data_pb2
-from wire.levels import PAUSES_LEVEL
 
 # The number of items that are counted in one thread call.
 STEP_ITEMS: Final = 2048
@@ -70,7 +69,7 @@ async def _pause(recording: Recording, shipper: Shipper) -> None:
     The backup is copied from the partitions' snapshots of the table, and needs no later changes while those exist.
     """
     has_begun = "copying" in recording.progress or bool(recording.chain.bases)
-    if not has_begun and recording.cluster.copy.level >= PAUSES_LEVEL:
+    if not has_begun:
         await shipper.close_opening()
         await recording.partitions.mark_all(data_pb2.RecordingMark(pauses=True))
 

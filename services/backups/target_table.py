@@ -37,7 +37,7 @@ async def create_loading_table(
         cluster, call.region, wanted.name, wanted.key_id, is_encrypted=is_encrypted
     )
     authorize_new_key(cluster, call.caller, wanted.key_id, encryption.key.arn, wanted.name)
-    command = create_command(cluster.services, call, wanted, uuid)
+    command = create_command(cluster.services, call.region, wanted, uuid)
     command.MergeFrom(encryption)
     command.load_job_json = job.for_catalog()
     await cluster.jobs.create()

@@ -16,7 +16,6 @@ from services.capacity.records import Kind, Record, key_minutes_of, minutes_of, 
 from services.capacity.table import find_table, pages_of
 from services.jobs.cluster import Cluster
 from topology.catalog.tables import TableInfo
-from wire.levels import CAPACITY_LEVEL
 
 READ_BYTES_MAX: Final = 64 << 20
 # The first save also has to create the hidden table.
@@ -67,7 +66,7 @@ async def _read[T](
 
 async def _stored(cluster: Cluster, resource_id: int, between: tuple[str, str]) -> list[Record]:
     records: list[Record] = []
-    if find_table(cluster) is None and cluster.copy.level >= CAPACITY_LEVEL:
+    if find_table(cluster) is None:
         # Another process may have just created the table.
         await cluster.confirm()
     if find_table(cluster) is None:

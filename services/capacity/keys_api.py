@@ -21,7 +21,6 @@ from services.jobs.cluster import Cluster
 from topology.catalog.capacity import capacity_of
 from topology.catalog.tables import TableInfo
 from topology.catalog.throttling import Switches
-from wire.levels import CAPACITY_LEVEL, needs_finished_upgrade
 
 SINCE_S_MAX: Final = 24 * 3600
 TOP_MAX: Final = 100
@@ -43,8 +42,6 @@ async def describe_keys(cluster: Cluster, caller: Caller, region: str, body: Jso
     request = _parse(body)
     await cluster.confirm()
     cluster.authorizer.require(caller, [Need("dynamodb:DescribeTable", table_arn(region, request.table))])
-    if cluster.copy.level < CAPACITY_LEVEL:
-        raise validation(needs_finished_upgrade("The history of capacity"))
     if (table := cluster.copy.tables.find(region, request.table)) is None:
         raise resource_not_found(f"table {request.table!r} not found in {region}")
     if (partition_map := cluster.copy.partition_map) is None:

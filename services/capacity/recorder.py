@@ -24,7 +24,6 @@ from topology.catalog.capacity import account_id
 from topology.catalog.tables import DELETING, TableInfo
 from topology.catalog.throttling import Switches
 from wire import catalog_pb2 as pb
-from wire.levels import CAPACITY_LEVEL
 
 log = get_logger()
 
@@ -213,7 +212,7 @@ class Recorder:
         self.drain()
         self._tallies.discard(self._is_obsolete)
         waiting = self._unsaved()
-        if not waiting or self._cluster.copy.level < CAPACITY_LEVEL:
+        if not waiting:
             return
         await ensure_table(self._cluster)
         failures: list[DynamoError] = []

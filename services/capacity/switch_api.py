@@ -9,7 +9,6 @@ from services.jobs.cluster import Cluster
 from topology.catalog.tables import DELETING, SYSTEM_REGION, TableInfo
 from topology.catalog.throttling import LEFT_UNITS_MAX, Switches
 from wire import catalog_pb2 as pb
-from wire.levels import CAPACITY_LEVEL, needs_finished_upgrade
 
 _STATES: Final = ("on", "off", "default")
 _MEMBERS: Final[dict[str, tuple[type, ...]]] = {
@@ -33,8 +32,6 @@ async def set_throttling(cluster: Cluster, request: Json, own_region: str) -> Js
     """
     given = checked_request(request)
     await cluster.confirm()
-    if cluster.copy.level < CAPACITY_LEVEL:
-        raise validation(needs_finished_upgrade("Throttling"))
     entry = pb.Throttling(
         is_on=given["state"] == "on",
         inherits=given["state"] == "default",

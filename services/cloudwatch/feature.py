@@ -5,7 +5,6 @@ from typing import Final
 from services.cloudwatch import insights_api
 from services.cloudwatch.endpoint import CloudWatchEndpoint
 from services.jobs.feature import Feature
-from wire.levels import CAPACITY_LEVEL
 
 CLOUDWATCH: Final = Feature(
     operations={
@@ -13,6 +12,5 @@ CLOUDWATCH: Final = Feature(
         "ListContributorInsights": insights_api.list_contributor_insights,
         "UpdateContributorInsights": insights_api.update_contributor_insights,
     },
-    levels={"UpdateContributorInsights": CAPACITY_LEVEL},
     rest_api=lambda cluster, _folder, tasks: CloudWatchEndpoint(cluster, tasks).take,
 )

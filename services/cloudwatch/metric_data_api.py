@@ -57,16 +57,16 @@ async def get_metric_data(cluster: Cluster, _caller: Caller, region: str, reques
             "Values": [statistic(periods[time_ms], stat["Stat"]) for time_ms in times_ms],
             "StatusCode": "PartialData" if "NextToken" in response else "Complete",
         }
-        if messages := _messages_about(query, cluster.copy.level):
+        if messages := _messages_about(query):
             result["Messages"] = messages
             response["Messages"] += [one for one in messages if one not in response["Messages"]]
         response["MetricDataResults"].append(result)
     return response
 
 
-def _messages_about(query: Json, level: int) -> list[Json]:
+def _messages_about(query: Json) -> list[Json]:
     """Return warnings about a query's unsupported features. An error would fail a dashboard's other queries too."""
-    reasons = {"MetricNotAvailable": why_unavailable(query["MetricStat"]["Metric"], level)}
+    reasons = {"MetricNotAvailable": why_unavailable(query["MetricStat"]["Metric"])}
     if query.get("AccountId", own_account()) != own_account():
         reasons["MetricNotAvailable"] = f"Trizone has only one account, {own_account()}."
     if "${" in query.get("Label", ""):

@@ -37,7 +37,7 @@ async def get_metric_statistics(cluster: Cluster, _caller: Caller, region: str, 
             f"You have requested up to {count:,} datapoints, which exceeds the limit of {DATAPOINTS_MAX:,}. "
             "You may reduce the datapoints requested by increasing Period, or decreasing the time range."
         )
-    if reason := why_unavailable(request, cluster.copy.level):
+    if reason := why_unavailable(request):
         raise invalid_value(reason)
     reader = MetricReader(cluster, region, window.start_ms, window.end_ms)
     periods = await reader.periods(request, request.get("Unit"), window)

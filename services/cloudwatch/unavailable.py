@@ -4,7 +4,6 @@ from typing import Final
 
 from runtime.json_type import Json
 from services.cloudwatch.metrics import AWS_NAMESPACE
-from wire.levels import REQUEST_METRICS_LEVEL, needs_finished_upgrade
 
 NOT_KEPT: Final = (
     "AccountMaxReads",
@@ -29,19 +28,9 @@ NOT_KEPT: Final = (
     "ThrottledPutRecordCount",
     "TimeToLiveDeletedItemCount",
 )
-REQUEST_METRICS: Final = (
-    "ConditionalCheckFailedRequests",
-    "ReturnedBytes",
-    "ReturnedItemCount",
-    "ReturnedRecordsCount",
-    "SuccessfulRequestLatency",
-    "SystemErrors",
-    "TransactionConflict",
-    "UserErrors",
-)
 
 
-def why_unavailable(wanted: Json, level: int) -> str:
+def why_unavailable(wanted: Json) -> str:
     """Return why Trizone lacks a metric that AWS has, or "" if Trizone has the metric or AWS lacks it too."""
     if wanted.get("Namespace") != AWS_NAMESPACE:
         return ""
@@ -50,6 +39,4 @@ def why_unavailable(wanted: Json, level: int) -> str:
         return f"Trizone does not keep the metric {name} of {AWS_NAMESPACE}."
     if name == "ConsumedWriteCapacityUnits" and any(one["Name"] == "Source" for one in wanted.get("Dimensions", ())):
         return f"Trizone does not keep the dimension Source of the metric {name}."
-    if name in REQUEST_METRICS and level < REQUEST_METRICS_LEVEL:
-        return needs_finished_upgrade(f"The metric {name}")
     return ""

@@ -31,7 +31,7 @@ async def create_table(cluster: Cluster, call: Call, request: Json) -> Json:
     wanted, creation = parse_create_table(request), confirmed_call(call.region)
     encryption = await encryption_of_new_table(cluster, call.region, wanted.name, wanted.key_id)
     authorize_new_key(cluster, call.caller, wanted.key_id, encryption.key.arn, wanted.name)
-    command = create_command(cluster.services, creation, wanted, cluster.services.new_uuid())
+    command = create_command(cluster.services, call.region, wanted, cluster.services.new_uuid())
     command.MergeFrom(encryption)
     submit_creation(cluster.services, creation, command)
     response: Json = orjson.loads(await creation.response)

@@ -29,7 +29,7 @@ _DEFAULTS: Final = {"ExportFormat": "DYNAMODB_JSON", "ExportType": "FULL_EXPORT"
 
 
 async def export_table(cluster: Cluster, call: Call, request: Json) -> Json:
-    check_bucket(request, cluster.copy.level, is_directory=not cluster.settings.s3.endpoint)
+    check_bucket(request, is_directory=not cluster.settings.s3.endpoint)
     _check_destination(request)
     _check_type(request)
     region, _ = split_table_name(request["TableArn"], call.region)

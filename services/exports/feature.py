@@ -6,7 +6,6 @@ from services.exports import api
 from services.jobs.feature import Feature
 from services.jobs.kinds import DESCRIBED_MS, Kind
 from topology.base import job_kinds
-from wire.levels import BACKUPS_LEVEL
 
 
 def _job_kinds() -> dict[str, Kind]:
@@ -15,4 +14,4 @@ def _job_kinds() -> dict[str, Kind]:
     return {job_kinds.EXPORT: Kind(job.run, kept_ms=DESCRIBED_MS, is_queued=True)}
 
 
-EXPORTS: Final = Feature(tasks=api.HANDLERS, levels={"ExportTableToPointInTime": BACKUPS_LEVEL}, job_kinds=_job_kinds)
+EXPORTS: Final = Feature(tasks=api.HANDLERS, job_kinds=_job_kinds)

@@ -36,7 +36,6 @@ from services.kms.table_keys import check_new_key, encryption_of_new_table
 from topology.catalog.global_tables import find_departure, find_member, own_member
 from topology.catalog.tables import DELETING, TableInfo
 from wire import catalog_pb2 as pb
-from wire.levels import VECTORS_LEVEL
 
 MEMBER_NEWS: Final = "member_news"
 _INSPECT: Final = "look_at_table"
@@ -178,7 +177,7 @@ def _create_command(cluster: Cluster, news: pb.MemberNews, group: pb.GlobalTable
     services, name, region = cluster.services, news.table_name, own_member(group).region
     settings, streams = orjson.loads(news.table.settings_json), [new_outbox(cluster, name, group)]
     if wanted := settings.get("StreamSpecification"):
-        streams.append(new_stream(services, confirmed_call(region), name, wanted["StreamViewType"]))
+        streams.append(new_stream(services, name, wanted["StreamViewType"]))
         settings |= stream_settings(streams[-1], wanted)
     command = pb.CreateTable(
         name=name,
@@ -191,8 +190,7 @@ def _create_command(cluster: Cluster, news: pb.MemberNews, group: pb.GlobalTable
         global_table=group,
     )
     command.MergeFrom(news.table)
-    if cluster.copy.level >= VECTORS_LEVEL:
-        command.indexes.extend(shared_vector_indexes(vector_definitions(group)))
+    command.indexes.extend(shared_vector_indexes(vector_definitions(group)))
     command.settings_json = orjson.dumps(settings)
     return command
 

@@ -8,7 +8,6 @@ from services.jobs.feature import Feature
 from services.jobs.kinds import Kind, cancel_on_stop
 from topology.catalog.global_tables import REPLICATION
 from topology.settings.cluster import DAY_MS
-from wire.levels import REGIONS_LEVEL
 
 
 def _job_kinds() -> dict[str, Kind]:
@@ -19,10 +18,6 @@ def _job_kinds() -> dict[str, Kind]:
 
 GLOBAL_TABLES: Final = Feature(
     tasks=replica_updates.HANDLERS | legacy.HANDLERS | auto_scaling.HANDLERS,
-    levels=dict.fromkeys(
-        ("CreateGlobalTable", "UpdateGlobalTable", "UpdateGlobalTableSettings", "UpdateTableReplicaAutoScaling"),
-        REGIONS_LEVEL,
-    ),
     region_methods=control.METHODS | encryption.METHODS | receiving.METHODS | status.METHODS | strong.METHODS,
     job_kinds=_job_kinds,
 )

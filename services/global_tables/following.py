@@ -18,13 +18,12 @@ from router.operations.replicas.table_settings import (
 from router.operations.table_description import index_settings
 from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
-from wire.levels import VECTORS_LEVEL
 
 
-def plan_following(table: TableInfo, level: int = 0) -> TableChange | None:
+def plan_following(table: TableInfo) -> TableChange | None:
     """Return the next change that aligns a replica with its global table's shared settings, or None.
 
-    One change adds or deletes at most one index. A vector index is added only if the cluster's `level` allows it.
+    One change adds or deletes at most one index.
     """
     group = table.global_table
     if group is None or not table.is_active:
@@ -40,8 +39,7 @@ def plan_following(table: TableInfo, level: int = 0) -> TableChange | None:
         elif not unsettled or index.state is IndexState.BACKFILLING:
             change.delete_indexes = [index.index_id]
     missing = [shared_index(shared, name) for name in shared if name and table.index(name) is None]
-    if level >= VECTORS_LEVEL:
-        missing += shared_vector_indexes({name: one for name, one in vectors.items() if table.index(name) is None})
+    missing += shared_vector_indexes({name: one for name, one in vectors.items() if table.index(name) is None})
     if missing and not unsettled and not change.delete_indexes:
         change.add_indexes = missing[:1]
     return None if change == TableChange(table.settings, global_table=group) else change

@@ -14,7 +14,7 @@ from router.operations.replicas.shared_settings import share
 from router.operations.replicas.table_settings import scaling_values, values_of
 from router.operations.stream_specification import plan_stream
 from services.global_tables.membership import Edit, merge_group, next_membership, record_contact
-from services.jobs.cluster import Cluster, confirmed_call
+from services.jobs.cluster import Cluster
 from services.jobs.table import Job
 from topology.catalog.global_tables import REPLICATION, job_id_of, outbox_name, own_member
 from topology.catalog.tables import TableInfo
@@ -64,7 +64,7 @@ def plan_joining(cluster: Cluster, table: TableInfo, group: pb.GlobalTable) -> T
     change = TableChange(global_table=group, enable_streams=[new_outbox(cluster, table.name, group)])
     if "StreamSpecification" not in table.settings and not group.is_strong:
         wanted = {"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"}
-        plan_stream(cluster.services, confirmed_call(table.region), table, wanted, change)
+        plan_stream(cluster.services, table, wanted, change)
     return change
 
 

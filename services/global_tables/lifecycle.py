@@ -6,7 +6,6 @@ Invariant: every step is derived from the catalog and is idempotent, so any work
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
-from functools import partial
 from typing import Final
 
 from dynamo.errors import DynamoError
@@ -103,9 +102,8 @@ class Membership:
         outbox = self._cluster.copy.recordings.get(outbox_name(group), pb.Stream())
         if table.load_job_json and own_member(group).is_copied and outbox.state == pb.STREAM_ENABLED:
             await self._cluster.command(pb.CatalogCommand(end_load=pb.EndLoad(table_id=table.table_id)))
-        plan = partial(plan_following, level=self._cluster.copy.level)
-        if plan(table) is not None:
-            await change_same_table(self._cluster, table, plan)
+        if plan_following(table) is not None:
+            await change_same_table(self._cluster, table, plan_following)
 
     async def _eventual_updates(self, shipper: Shipper, table: TableInfo, group: pb.GlobalTable) -> list[pb.Member]:
         """Return the membership updates that follow from this member's own observations."""

@@ -70,7 +70,7 @@ def check_request(cluster: Cluster, request: Json, *buckets: Json) -> None:
         # The default directory of the buckets is on the archive's volume.
         cluster.require_archive()
     for bucket in buckets:
-        check_bucket(bucket, cluster.copy.level, is_directory=not cluster.settings.s3.endpoint)
+        check_bucket(bucket, is_directory=not cluster.settings.s3.endpoint)
     sizes = {name: len(orjson.dumps(member)) for name, member in request.items()}
     if sum(sizes.values()) > REQUEST_BYTES_MAX:
         largest = max(sizes, key=sizes.__getitem__)

@@ -6,7 +6,6 @@ from services.imports import api, bulk_api
 from services.jobs.feature import Feature
 from services.jobs.kinds import Kind, cancellable
 from topology.base import job_kinds
-from wire.levels import BACKUPS_LEVEL
 
 
 def _job_kinds() -> dict[str, Kind]:
@@ -20,6 +19,5 @@ def _job_kinds() -> dict[str, Kind]:
 
 IMPORTS: Final = Feature(
     tasks=api.HANDLERS | bulk_api.HANDLERS,
-    levels=dict.fromkeys(("ImportTable", "StartBulkPutItems", "CancelBulkOperation"), BACKUPS_LEVEL),
     job_kinds=_job_kinds,
 )

@@ -28,7 +28,6 @@ from services.interception.holdback import Holdback
 from services.interception.rules import LAGGING, Rule, RuleState
 from services.jobs.cluster import Cluster
 from wire.data_pb2 import GET_STRONG
-from wire.levels import HELD_FOLLOWERS_LEVEL, needs_finished_upgrade
 
 log = get_logger()
 
@@ -65,8 +64,6 @@ class Injector:
         """Add a rule, unless its id was added before. Raises ValueError with the reason if it is rejected."""
         if rule_id in self._rules or rule_id in self._ended:
             return
-        if rule.kind in LAGGING and 0 < self._cluster.copy.level < HELD_FOLLOWERS_LEVEL:
-            raise ValueError(needs_finished_upgrade(rule.kind))
         if len(self._rules) >= RULES_MAX:
             if (used_up := next((key for key, one in self._rules.items() if one.is_used_up), None)) is None:
                 raise ValueError(f"the router already has {RULES_MAX} rules for requests; clear some")

@@ -6,16 +6,12 @@ from dynamo.arns import own_account
 from dynamo.errors import validation
 from runtime.json_type import Json
 from services.archive.stores import DIRECTORY_CANNOT_ENCRYPT, BucketOptions
-from wire.levels import BUCKET_OPTIONS_LEVEL, needs_finished_upgrade
 
 _S3_ALGORITHMS: Final = {"": "", "AES256": "AES256", "KMS": "aws:kms"}
 
 
-def check_bucket(bucket: Json, level: int, *, is_directory: bool) -> None:
+def check_bucket(bucket: Json, *, is_directory: bool) -> None:
     """Validate the part of a request that names a bucket. Raises ValidationException."""
-    if level < BUCKET_OPTIONS_LEVEL and any(bucket_options(bucket)):
-        # An older worker would ignore these options.
-        raise validation(needs_finished_upgrade("S3BucketOwner, S3SseAlgorithm and S3SseKmsKeyId"))
     if "S3SseKmsKeyId" in bucket and sse_algorithm(bucket) != "KMS":
         raise validation("S3SseKmsKeyId can only be specified when S3SseAlgorithm is KMS")
     for name in ("S3BucketOwner", "S3SseKmsKeyId"):

@@ -9,7 +9,6 @@ from services.jobs.cluster import Cluster
 from services.jobs.table import Job
 from topology.placement.assignment import CATALOG_PARTITION
 from wire import data_pb2
-from wire.levels import DISK_SPACE_LEVEL
 
 RETRY_S: Final = 0.5
 
@@ -18,7 +17,7 @@ async def wait_for_space(cluster: Cluster, job: Job) -> None:
     """Wait until the next batch may be written. Has no timeout, so the caller must cancel it with the job."""
     problem = ""
     try:
-        while cluster.copy.level >= DISK_SPACE_LEVEL:
+        while True:
             with suppress(DynamoError):
                 shortage = await cluster.submit(data_pb2.DISK_SHORTAGE, CATALOG_PARTITION, 0)
                 if not shortage:

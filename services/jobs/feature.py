@@ -23,8 +23,6 @@ class Feature:
     tasks: Mapping[str, Handler] = field(default_factory=dict)
     # DynamoDB operations that are written with callbacks, like those of router.operations.
     operations: Mapping[str, Run] = field(default_factory=dict)
-    # Operations that are rejected until the cluster has reached this level.
-    levels: Mapping[str, int] = field(default_factory=dict)
     # The methods that other regions may call, keyed by their name on the wire.
     region_methods: Mapping[str, RegionHandler] = field(default_factory=dict)
     # Builds the handler for HTTP paths other than `/`, and for the X-Amz-Target of services other than DynamoDB. The

@@ -8,7 +8,6 @@ from dynamo.errors import DynamoError, service_unavailable
 from router.routing.catalog_copy import CatalogCopy
 from services.jobs.client import LocalClient
 from topology.catalog.tables import SYSTEM_REGION
-from wire.levels import STREAMS_LEVEL, needs_finished_upgrade
 
 ACTIVATION_S_MAX: Final = 10.0
 
@@ -23,9 +22,6 @@ async def create_hidden_table(
     place = SYSTEM_REGION, name
     if place in copy.tables.active:
         return
-    if copy.level < STREAMS_LEVEL:
-        # Older routers would let clients access the table.
-        raise service_unavailable(needs_finished_upgrade("Background jobs"))
     try:
         await client.call(
             "CreateTable",

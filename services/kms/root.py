@@ -7,7 +7,6 @@ from runtime.root_key import RootKeyUnavailable
 from services.jobs.cluster import Cluster
 from topology.catalog.tables import SYSTEM_REGION
 from wire import catalog_pb2 as pb
-from wire.levels import ENCRYPTION_LEVEL, needs_finished_upgrade
 
 # The catalog's leader waits a few seconds for nodes that are down.
 _WAIT_MS: Final = 8_000
@@ -22,8 +21,6 @@ async def start_encryption(cluster: Cluster) -> str:
     await cluster.confirm()
     current = cluster.copy.tables.encryption
     if not current.root_key_id or (encrypts_all and not current.encrypts_all):
-        if cluster.copy.level < ENCRYPTION_LEVEL:
-            raise validation(needs_finished_upgrade("Encryption"))
         try:
             version = current.root_key_id or await cluster.offload(cluster.root_key.create)
         except RootKeyUnavailable as error:

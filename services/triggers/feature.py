@@ -12,7 +12,6 @@ from services.triggers.mappings import Mappings
 from services.triggers.names import Names
 from services.triggers.rest import RestApi
 from services.triggers.specs import KINESIS, MAPPING
-from wire.levels import STREAMS_LEVEL
 
 
 def _rest_api(cluster: Cluster, folder: Path, tasks: TaskOwner) -> RestHandler:
@@ -32,7 +31,6 @@ TRIGGERS: Final = Feature(
         "EnableKinesisStreamingDestination": kinesis_api.enable_destination,
         "UpdateKinesisStreamingDestination": kinesis_api.update_destination,
     },
-    levels={f"{verb}KinesisStreamingDestination": STREAMS_LEVEL for verb in ("Enable", "Disable", "Update")},
     rest_api=_rest_api,
     job_kinds=_job_kinds,
 )

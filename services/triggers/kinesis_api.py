@@ -52,9 +52,7 @@ def enable_destination(services: Services, call: Call, request: dict[str, Any]) 
             reason = "kinesis.endpoint is not set in cluster.yaml"
             return _with(table, entry | {_STATUS: "ENABLE_FAILED", "DestinationStatusDescription": reason})
         change = _with(table, entry)
-        change.enable_streams.append(
-            new_stream(services, call, table.name, "NEW_AND_OLD_IMAGES", CONSUMER_PREFIX + arn)
-        )
+        change.enable_streams.append(new_stream(services, table.name, "NEW_AND_OLD_IMAGES", CONSUMER_PREFIX + arn))
         return change
 
     change_table(services, call, request["TableName"], plan, lambda _, table: _response(request, table, "ENABLING"))

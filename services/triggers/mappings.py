@@ -20,7 +20,6 @@ from services.triggers import specs
 from services.triggers.names import Names, name_in
 from services.triggers.specs import KINESIS, MAPPING, configuration, invalid, qualified_name
 from services.triggers.window_states import WindowStates
-from wire.levels import STREAMS_LEVEL, WINDOWS_LEVEL, needs_finished_upgrade
 
 MAPPINGS_MAX: Final = 100
 
@@ -40,7 +39,6 @@ class Mappings:
         spec = specs.revised(specs.DEFAULTS, request, region, self._clock.wall_ms())
         if specs.region_of(spec) != region:
             raise invalid(f"The event source must be in region {region}")
-        self._check_level(spec)
         await asyncio.to_thread(self._check_names, spec, request)
         progress = {"checkpoints": await self._first_checkpoints(spec)}
         job = Job(MAPPING, str(uuid.uuid4()), spec, progress, is_active=request.get("Enabled", True))
@@ -102,7 +100,6 @@ class Mappings:
 
     async def _revise(self, job: Job, request: Json) -> Json:
         spec = specs.revised(job.spec, request, specs.region_of(job.spec), self._clock.wall_ms())
-        self._check_level(spec)
         await asyncio.to_thread(self._check_names, spec, request)
         if "FunctionName" in request:
             _check_against_others(
@@ -123,11 +120,8 @@ class Mappings:
     async def _first_checkpoints(self, spec: Json) -> Json:
         arn = spec["EventSourceArn"]
         shards: list[Json] = []
-        # UnknownOperationException means that the cluster's level does not support streams yet.
-        with ignoring("ResourceNotFoundException", "UnknownOperationException"):
+        with ignoring("ResourceNotFoundException"):
             shards = await self._client.shards(arn)
-        if self._copy.level < STREAMS_LEVEL:
-            raise invalid(needs_finished_upgrade("Event source mappings"))
         stream = self._copy.streams.get(arn)
         if stream is None or stream.consumer:
             raise invalid(f"Stream not found: {arn}")
@@ -138,10 +132,6 @@ class Mappings:
             shard: str(await self._client.next_sequence_number(arn, shard, self._clock.wall_ms()))
             for shard in sorted(open_shards)
         }
-
-    def _check_level(self, spec: Json) -> None:
-        if spec.get("TumblingWindowInSeconds") and self._copy.level < WINDOWS_LEVEL:
-            raise invalid(needs_finished_upgrade("TumblingWindowInSeconds"))
 
     async def _remove_unowned_states(self) -> None:
         """Delete the window states of all deleted mappings, because a worker may store one even after the deletion."""

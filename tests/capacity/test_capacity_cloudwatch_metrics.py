@@ -32,7 +32,6 @@ from topology.catalog.capacity import Capacity
 from topology.catalog.tables import ACTIVE, TableInfo, TablesByName
 from topology.settings.capacity import CapacitySettings
 from wire import catalog_pb2 as pb
-from wire.levels import LEVEL, REQUEST_METRICS_LEVEL
 
 pytestmark = pytest.mark.unit
 
@@ -180,14 +179,14 @@ class GivenHistory(Recorder):
         return [Record(f"{name_at(kind, start_ms)}/r1/0", data) for start_ms in starts[::MINUTE]]
 
 
-def call(operation: str, tables: list[TableInfo], level: int = LEVEL, **request: Any) -> Any:
+def call(operation: str, tables: list[TableInfo], **request: Any) -> Any:
     async def offload(work: Any, *arguments: Any) -> Any:
         return work(*arguments)
 
     by_name = {(REGION, info.name): info for info in tables}
     known = TablesByName(1, by_name, {}, by_name)
     cluster: Any = SimpleNamespace(
-        copy=SimpleNamespace(tables=known, catalog=pb.Catalog(), partition_map=None, level=level),
+        copy=SimpleNamespace(tables=known, catalog=pb.Catalog(), partition_map=None),
         confirm=lambda: asyncio.sleep(0),
         clock=SimpleNamespace(wall_ms=lambda: NOW),
         settings=SimpleNamespace(capacity=CapacitySettings()),
@@ -295,15 +294,14 @@ def test_request_metrics_are_listed_and_served_with_their_dimensions_and_units()
     [
         ({"MetricName": "ReplicationLatency"}, "does not keep the metric ReplicationLatency"),
         ({"MetricName": "ConsumedWriteCapacityUnits", "Dimensions": [{"Name": "Source", "Value": "x"}]}, "Source"),
-        ({"MetricName": "UserErrors"}, "trizone upgrade finish"),
     ],
 )
 def test_query_for_an_unsupported_metric_gets_an_explanation_instead_of_empty_data(
     changes: dict[str, Any], reason: str
 ) -> None:
-    level, queries = REQUEST_METRICS_LEVEL - 1, [query(), query("b", Metric=METRIC | changes)]
-    assert reason in refusal(call, "GetMetricStatistics", [table()], level, **STATISTICS | changes).message
-    response = call("GetMetricData", [table()], level, **RANGE, MetricDataQueries=queries)
+    queries = [query(), query("b", Metric=METRIC | changes)]
+    assert reason in refusal(call, "GetMetricStatistics", [table()], **STATISTICS | changes).message
+    response = call("GetMetricData", [table()], **RANGE, MetricDataQueries=queries)
     kept, missing = response["MetricDataResults"]
     assert (len(kept["Values"]), "Messages" in kept, missing["Messages"]) == (10, False, response["Messages"])
     assert reason in missing["Messages"][0]["Value"]

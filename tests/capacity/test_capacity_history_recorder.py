@@ -18,7 +18,6 @@ from topology.catalog.founding import bootstrap_catalog
 from topology.catalog.tables import CAPACITY_TABLE, SYSTEM_REGION
 from topology.settings.cluster import load_settings
 from wire import catalog_pb2 as pb
-from wire.levels import CAPACITY_LEVEL, REQUEST_METRICS_LEVEL
 
 pytestmark = pytest.mark.unit
 
@@ -29,10 +28,10 @@ KEY = pb.KeyAttribute(name="pk", type=pb.KEY_S)
 class Process:
     """The parts of a `Cluster` that the recorder uses."""
 
-    def __init__(self, level=CAPACITY_LEVEL):
+    def __init__(self):
         self.settings = load_settings("", "cluster.yaml")
         self.catalog = bootstrap_catalog(self.settings, "c")
-        self.catalog.level, self.catalog.next_table_id = level, 3
+        self.catalog.next_table_id = 3
         add, active = self.catalog.tables.add, {"state": pb.TABLE_ACTIVE, "partition_key": KEY}
         self.table = add(table_id=1, region="eu", name="t", **active)
         self.hidden = add(table_id=2, region=SYSTEM_REGION, name=CAPACITY_TABLE, **active)
@@ -116,7 +115,7 @@ def test_saving_usage_history_neither_loses_nor_duplicates_consumed_capacity():
 
 def test_latency_and_error_metrics_are_saved_even_if_no_capacity_was_consumed():
     async def scenario():
-        process = Process(REQUEST_METRICS_LEVEL)
+        process = Process()
 
         async def requests(table):
             return [minute.requests for minute in await read_minutes(process, table, None, 0, 2 * START_MS)]
@@ -171,16 +170,6 @@ def test_save_now_reports_whether_the_save_succeeded(fault):
         assert await save_now(process) is False
         setattr(process, fault, False)
         assert await save_now(process) is True
-
-    run_until_idle(scenario)
-
-
-def test_usage_is_reported_but_not_saved_until_the_cluster_upgrade_finishes():
-    async def scenario():
-        process = Process(level=CAPACITY_LEVEL - 1)
-        process.write()
-        await asyncio.sleep(20)
-        assert (await process.units(), process.puts) == ([{0: 1.0}], 0)
 
     run_until_idle(scenario)
 

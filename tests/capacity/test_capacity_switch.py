@@ -19,7 +19,6 @@ from topology.catalog.throttling import Switch, Switches
 from topology.settings.capacity import CapacitySettings
 from wire import catalog_pb2 as pb
 from wire import data_pb2
-from wire.levels import CAPACITY_LEVEL
 
 pytestmark = pytest.mark.unit
 
@@ -169,8 +168,9 @@ def test_router_has_the_latest_catalog_if_any_node_says_so() -> None:
 
 
 def test_the_status_mentions_throttling_only_when_it_is_on() -> None:
-    node = data_pb2.NodeStatus(cluster_level=CAPACITY_LEVEL, throttling=[pb.Throttling(table_id=FIRST)])
+    node = data_pb2.NodeStatus(catalog_version=1, throttling=[pb.Throttling(table_id=FIRST)])
     assert summary_of([node], setting=False) is None
+    assert summary_of([], setting=True) is None
     summary = summary_of([node], setting=True)
     assert summary is not None
     assert summary_line(summary, "x") == "throttling is on for all but 1 table; for details: x"

@@ -19,7 +19,7 @@ from topology.base.addresses import split_address
 from topology.placement import balance, nodes
 from wire import catalog_pb2 as pb
 from wire import data_pb2
-from wire.levels import LEVEL, MEMBERSHIP_LEVEL
+from wire.levels import LEVEL
 
 pytestmark = pytest.mark.integration
 
@@ -29,7 +29,6 @@ class ScriptedNodes:
 
     def __init__(self) -> None:
         self.layout = layout_of(4)
-        self.level = LEVEL
         # If set, the next status request times out.
         self.is_busy = False
 
@@ -50,7 +49,7 @@ class ScriptedNodes:
         status = survey_of(layout).statuses.get(node_id, data_pb2.NodeStatus(node_id=node_id))
         status.MergeFrom(
             data_pb2.NodeStatus(
-                cluster_id="c", catalog_version=1, cluster_level=self.level, program_level=LEVEL, layout=layout
+                cluster_id="c", catalog_version=1, cluster_level=LEVEL, program_level=LEVEL, layout=layout
             )
         )
         return status
@@ -115,8 +114,6 @@ def test_refused_node_removal_prints_the_reason_and_the_next_step(cluster: Scrip
     assert result.code == 1
     assert "cannot remove node n2: no other node in az-b" in result.err
     assert "next: trizone node add --az az-b" in result.err
-    cluster.level = MEMBERSHIP_LEVEL - 1
-    assert "next: trizone upgrade finish" in run_trizone("node", "drain", "n1", "--data", tmp_path).err
 
 
 @pytest.mark.usefixtures("cluster")

@@ -163,12 +163,6 @@ def test_vector_search_conditions_compare_numbers_as_doubles(
     assert is_wanted(canonical_item({"shop": VALUES[":s"], "cost": {"N": str(stored)}})) is expected
 
 
-def test_filter_from_an_older_router_does_not_round_large_numbers() -> None:
-    exact, rounded = numbers(2**53, 2**53 + 1)
-    is_wanted = entry_filter({"names": None, "conditions": {"cost": exact}})
-    assert [is_wanted(entry) for entry in ({"cost": exact}, {"cost": rounded}, {})] == [True, False, False]
-
-
 def test_vector_search_is_limited_to_50_conditions() -> None:
     deepest = "NOT (cost IN (:5, :10) AND " * 48 + "cost BETWEEN :5 AND :5" + ")" * 48
     assert matched(SHOP + deepest) == "ac-"

@@ -15,7 +15,6 @@ from local.base.invocation import Commands
 from local.clients.node_admin import Operator
 from topology.settings.cluster import NodeSettings
 from wire import data_pb2
-from wire.levels import needs_finished_upgrade
 from wire.services import ADMIN_MOVE, ADMIN_SWEEP
 
 pytestmark = pytest.mark.unit
@@ -105,24 +104,3 @@ def test_partition_move_fails_if_the_catalog_stays_leaderless() -> None:
     with operator_of(lambda *_: data_pb2.MoveReply(), wait_s=0.1) as operator, pytest.raises(CommandError) as caught:
         operator.move(1, ["n1"])
     assert str(caught.value) == "cannot move partition 1: n1 is not the catalog leader, n2 is not the catalog leader"
-
-
-def test_unfinished_upgrade_error_omits_the_usual_command_hint() -> None:
-    assert CommandError(needs_finished_upgrade("Streams"), hint="check the table's name").hint == ""
-    assert CommandError("there is no such table", hint="check the table's name").hint == "check the table's name"
-
-
-def test_partition_move_is_not_retried_after_the_leader_refuses_it() -> None:
-    requests = []
-
-    def respond(_: bytes, context: grpc.ServicerContext) -> data_pb2.MoveReply:
-        requests.append(context)
-        if len(requests) == 1:
-            context.abort(grpc.StatusCode.FAILED_PRECONDITION, "the upgrade is not finished")
-        return data_pb2.MoveReply()
-
-    with operator_of(respond, wait_s=60) as operator:
-        failure = refusal(operator.move, 1, ["n1"])
-    assert "n1: the upgrade is not" in failure.message
-    assert failure.error.hint == "trizone upgrade finish"
-    assert len(requests) == 2

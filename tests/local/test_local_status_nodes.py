@@ -31,7 +31,7 @@ from topology.settings.cluster import load_settings
 from topology.status.node_progress import moves_in_progress, routes
 from wire import catalog_pb2 as pb
 from wire import data_pb2
-from wire.levels import MEMBERSHIP_LEVEL
+from wire.levels import LEVEL
 from wire.services import ADMIN_STATUS
 
 pytestmark = pytest.mark.unit
@@ -54,7 +54,7 @@ MOVED = ("n4", "n2", "n3")
 def layout(version: int, *, on: tuple[str, ...] = (), moving: bool = False, **states: str) -> pb.Catalog:
     """Nodes n1 to n3, and n4 in az-a if it has a state. All replicas are `on` these nodes; partition 1 may move."""
     catalog = nodes.layout_of(bootstrap_catalog(SETTINGS, "c-1"))
-    catalog.version, catalog.level = version, MEMBERSHIP_LEVEL
+    catalog.version, catalog.level = version, LEVEL
     if "n4" in states:
         catalog.nodes.add(id="n4", az="az-a", address="127.0.0.1:7104")
     for node in list(catalog.nodes):
@@ -216,12 +216,6 @@ def test_status_explains_whether_and_when_down_nodes_will_be_replaced(
     catalog: pb.Catalog, down: list[str], expected: str
 ) -> None:
     assert advice(status_of(catalog, *down)) == [expected]
-
-
-def test_status_does_not_announce_replica_rebuilds_during_an_upgrade() -> None:
-    catalog = layout(2)
-    catalog.level = MEMBERSHIP_LEVEL - 1
-    assert advice(status_of(catalog, "n1")) == []
 
 
 @pytest.mark.parametrize(("state", "shown"), [("lost", "lost"), ("draining", "drained")])

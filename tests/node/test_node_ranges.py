@@ -481,7 +481,7 @@ def test_vector_search_reads_rows_incrementally_and_scores_them_in_a_thread(othe
     for number in range(300):
         slices.replica._put(keyspace.item_key(TABLE, key_of(number)), encode_entry(numbered(number), "e", vector))
     search = data_pb2.VectorSearch(attribute="e", distance="COSINE", vector=vector, top_k=2, below=math.inf)
-    request = slices.submit(search=search, expressions={"projection": None, "names": None, "conditions": {}})
+    request = slices.submit(search=search, expressions={"projection": None, "names": None})
     turns = 0
     while slices.callbacks:
         turns, slices.callbacks = turns + 1, 0
@@ -501,7 +501,7 @@ def test_vector_search_is_skipped_if_it_times_out_while_queued() -> None:
     slices.slices = RangeSlices(slices._called, slices.clock.monotonic, lambda *job: jobs.append(job), pytest.fail)
     slices.replica._put(keyspace.item_key(TABLE, key_of(0)), encode_entry(numbered(0), "e", vector))
     search = data_pb2.VectorSearch(attribute="e", distance="COSINE", vector=vector, top_k=1, below=math.inf)
-    slices.submit(search=search, expressions={"projection": None, "names": None, "conditions": {}})
+    slices.submit(search=search, expressions={"projection": None, "names": None})
     ((score, _),) = jobs
     slices.clock.advance(60)
     with pytest.raises(TimeoutError):

@@ -54,7 +54,7 @@ RUN: dict[str, Callable[..., None]] = (
 class Bench:
     """A router whose catalog commands are applied immediately. Its copy of the catalog follows every change."""
 
-    def __init__(self, level: int = LEVEL) -> None:
+    def __init__(self) -> None:
         self.clock = ManualClock()
         self.copy = CatalogCopy()
         self.state = CatalogState()
@@ -82,7 +82,7 @@ class Bench:
             read_together=lambda _actions, _ended: None,
         )
         catalog = bootstrap_catalog(load_settings(CLUSTER, "cluster.yaml"), "c-1")
-        catalog.level = level
+        catalog.level = LEVEL
         self.apply(pb.CatalogCommand(bootstrap=pb.Bootstrap(catalog=catalog)))
 
     def apply(self, command: pb.CatalogCommand) -> pb.CatalogResult:

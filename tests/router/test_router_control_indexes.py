@@ -22,7 +22,6 @@ from table_builder import GlobalIndex, LocalIndex, attribute_definitions
 
 from dynamo.limits import GLOBAL_INDEXES_MAX
 from wire import catalog_pb2 as pb
-from wire.levels import STREAMS_LEVEL
 
 pytestmark = pytest.mark.unit
 
@@ -340,11 +339,3 @@ def test_global_index_beyond_the_limit_is_refused(bench: Bench) -> None:
     code, message = refusal(bench.update, **GlobalIndex("more", "g").creation())
     assert code == LIMIT
     assert "Number of global secondary indexes exceeds per-table limit of 20" in message
-
-
-def test_stream_cannot_be_enabled_until_the_cluster_upgrade_is_finished(bench: Bench) -> None:
-    bench.create_table()
-    bench.copy.level = STREAMS_LEVEL - 1
-    error = refusal(bench.update, StreamSpecification={"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"})
-    advice = "Streams cannot be used until the cluster's upgrade is finished: run `trizone upgrade finish`"
-    assert error == (VALIDATION, advice)

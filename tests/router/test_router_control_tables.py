@@ -11,7 +11,6 @@ from table_builder import GlobalIndex, LocalIndex, attribute_definitions, key_sc
 from router.limits import TABLE_CHANGE_ATTEMPTS_MAX
 from topology.catalog.table_changes import CHANGE_IDS_MAX
 from wire import catalog_pb2 as pb
-from wire.levels import CHANGE_IDS_LEVEL, CLASS_CHANGES_LEVEL
 
 pytestmark = pytest.mark.unit
 
@@ -166,14 +165,6 @@ def test_table_class_can_be_changed_twice_in_30_days(bench: Bench) -> None:
     assert refusal(bench.update, TableClass="STANDARD").code == "LimitExceededException"
 
 
-def test_table_class_changes_are_not_counted_before_the_upgrade_is_finished() -> None:
-    bench = Bench(level=CLASS_CHANGES_LEVEL - 1)
-    bench.create_table()
-    for table_class in ("STANDARD_INFREQUENT_ACCESS", "STANDARD") * 2:
-        bench.update(TableClass=table_class)
-    assert bench.describe()["TableClassSummary"]["TableClass"] == "STANDARD"
-
-
 PROTECTED = (
     VALIDATION,
     "Resource cannot be deleted as it is currently protected against deletion. Disable deletion protection first.",
@@ -226,14 +217,6 @@ def test_table_update_fails_with_resource_in_use_after_too_many_conflicts(bench:
     error = (IN_USE, f"{STILL_IN_USE}Table is being updated: music")
     assert refusal(bench.update, DeletionProtectionEnabled=True) == error
     assert bench.conflicts_left == 0
-
-
-def test_update_table_is_not_retried_after_a_lost_response_during_an_upgrade() -> None:
-    bench = Bench(level=CHANGE_IDS_LEVEL - 1)
-    bench.create_table()
-    bench.after_lost_response = lambda: None
-    assert refusal(bench.update, DeletionProtectionEnabled=True).code == "InternalServerError"
-    assert not bench.commands[-1].change_table.change_id
 
 
 def tag_as_another_router(bench: Bench, times: int) -> None:

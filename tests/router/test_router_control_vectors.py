@@ -20,7 +20,6 @@ from table_builder import GlobalIndex, attribute_definitions, table_definition
 from vector_requests import vector_index
 
 from wire import catalog_pb2 as pb
-from wire.levels import VECTORS_LEVEL, is_command_allowed
 
 pytestmark = pytest.mark.unit
 
@@ -119,15 +118,3 @@ def test_invalid_vector_index_update_is_refused(bench: Bench, members: dict[str,
     bench.create_table(GlobalIndex("gsi", "sk"), VectorIndexes=FIVE)
     with refused(code, text):
         bench.update(**members)
-
-
-def test_vector_indexes_are_refused_until_the_upgrade_is_finished(bench: Bench) -> None:
-    older = Bench(level=VECTORS_LEVEL - 1)
-    older.create_table()
-    assert "trizone upgrade finish" in refusal(older.update, **updates({"Create": NEAR})).message
-    assert (
-        "trizone upgrade finish"
-        in refusal(older.call, "CreateTable", **table_definition("new", VectorIndexes=[NEAR])).message
-    )
-    bench.create_table(VectorIndexes=[NEAR])
-    assert not is_command_allowed(bench.commands[-1], VECTORS_LEVEL - 1)

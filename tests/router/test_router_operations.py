@@ -30,7 +30,7 @@ from server.features import OPERATIONS
 from topology.base.ring import initial_boundaries
 from topology.settings.capacity import CapacitySettings
 from wire import catalog_pb2, data_pb2
-from wire.levels import LEVEL, TRANSACTIONS_LEVEL
+from wire.levels import LEVEL
 
 pytestmark = pytest.mark.unit
 
@@ -413,25 +413,6 @@ def test_unknown_target_is_an_unknown_operation_exception(bench: Bench, target: 
     assert call.error == ("UnknownOperationException", "")
 
 
-@pytest.mark.parametrize("name", ["TransactWriteItems", "TransactGetItems", "ExecuteTransaction"])
-def test_transactions_are_refused_until_the_upgrade_is_finished(bench: Bench, name: str) -> None:
-    bench.copy = CatalogCopy()
-    bench.operations = bench.new_operations()
-    bench.catalog.level = TRANSACTIONS_LEVEL - 1
-    call = bench.call(name, {})
-    assert not call.responses, "a router without a catalog reads it first"
-    bench.complete_catalog_read()
-    advice = f"{name} cannot be used until the cluster's upgrade is finished: run `trizone upgrade finish`"
-    assert call.error == ("UnknownOperationException", advice)
-    bench.bump_version().level = TRANSACTIONS_LEVEL
-    call = bench.call(name, {})
-    # The pause between two reads of the catalog.
-    bench.timers.pop()()
-    bench.complete_catalog_read()
-    assert call.error.code == "ValidationException", "the router rereads a catalog that predates the upgrade"
-    assert bench.call(name, {}).error.code == "ValidationException"
-
-
 # --- responses --------------------------------------------------------------------------------------------------------
 
 
@@ -691,15 +672,13 @@ def test_create_table_responds_only_after_the_router_sees_the_table_as_active(be
     assert again.response["Table"] == {**description, "TableStatus": "ACTIVE", "WarmThroughput": warm}
 
 
-@pytest.mark.parametrize(("level", "limit"), [(LEVEL, 50_000), (12, 5000)])
-def test_the_limit_of_streams_is_lower_until_an_upgrade_is_finished(bench: Bench, level: int, limit: int) -> None:
+def test_no_stream_can_be_created_at_the_limit_of_streams(bench: Bench) -> None:
     request = CREATE | {"StreamSpecification": {"StreamEnabled": True, "StreamViewType": "KEYS_ONLY"}}
-    bench.copy.level = level
-    bench.copy.streams.update(dict.fromkeys(map(str, range(limit - 1))))
+    bench.copy.streams.update(dict.fromkeys(map(str, range(49_999))))
     assert bench.call("CreateTable", request).responses == []
     bench.copy.streams["last"] = None
     code, message = bench.call("CreateTable", request).error
-    assert (code, f"limit of {limit} streams" in message) == ("LimitExceededException", True)
+    assert (code, "limit of 50000 streams" in message) == ("LimitExceededException", True)
 
 
 def test_create_table_response_shows_warm_throughput_status_as_updating(bench: Bench) -> None:

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
+from dataclasses import replace
 
 import pytest
 from refusals import refused
@@ -16,11 +17,11 @@ from router.regions.transport import PipeTransport
 from router.routing.catalog_copy import CatalogCopy
 from router.rpc.region_streams import RegionStreams
 from runtime.tasks import TaskOwner
+from topology.catalog.tables import NO_TABLES
 from topology.settings.account import qualified
 from topology.settings.regions import OtherRegion, RegionSettings
 from wire.catalog_pb2 import RegionLink
 from wire.http2.server import PipeServer
-from wire.levels import REGIONS_LEVEL
 from wire.regions_pb2 import RegionHello
 
 pytestmark = pytest.mark.unit
@@ -28,6 +29,7 @@ pytestmark = pytest.mark.unit
 SETTINGS = read_settings(SHIPPED_CONFIG)
 TOKEN = "t" * 32
 TIMEOUT_S = 50.0
+LOADED = replace(NO_TABLES, version=1)
 
 
 class Router:
@@ -40,7 +42,8 @@ class Router:
         self.address = f"127.0.0.1:{self.port}"
         self.name = self.address.encode()
         self.copy = CatalogCopy()
-        self.copy.level = self.catalog_level = REGIONS_LEVEL
+        self.copy.tables = LOADED
+        self.links_in_catalog: list[RegionLink] = []
         self.has_nodes = True
         self.hold_started, self.released, self.hold_ended = asyncio.Event(), asyncio.Event(), asyncio.Event()
         self._stack = stack
@@ -72,7 +75,7 @@ class Router:
         return asyncio.create_task(self.regions.call(self.region, target, method, body, timeout_s=TIMEOUT_S, **options))
 
     async def _confirm(self) -> None:
-        self.copy.level = self.catalog_level
+        self.copy.tables, self.copy.region_links = LOADED, self.links_in_catalog
 
     async def _echo(self, call: RegionCall) -> bytes:
         return call.body or self.name
@@ -237,18 +240,15 @@ async def test_calls_stuck_on_a_slow_region_do_not_block_calls_to_other_regions(
 
 
 @with_routers
-async def test_calls_are_refused_while_the_link_is_paused_or_a_region_is_outdated(
-    east: Router, west: Router, spare: Router
-) -> None:
+async def test_calls_are_refused_while_the_link_is_paused(east: Router, west: Router, spare: Router) -> None:
     await start(east, west, spare)
     for router in (east, west):
-        router.copy.region_links = [RegionLink(first="east", second="west", is_paused=True)]
+        # The router has just started, and must read the catalog first.
+        router.copy.tables = NO_TABLES
+        router.links_in_catalog = [RegionLink(first="east", second="west", is_paused=True)]
         await expect_unreachable(east.start_call("west"), "paused")
         assert await east.start_call("west", "status.echo") == west.name
         router.copy.region_links = []
-        router.copy.level = router.catalog_level = 4
-        await expect_unreachable(east.start_call("west"), f"{router.region} is at cluster level 4")
-        router.catalog_level = REGIONS_LEVEL
         assert await east.start_call("west") == west.name
 
 

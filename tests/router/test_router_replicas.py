@@ -8,7 +8,7 @@ from typing import Any
 import orjson
 import pytest
 from control_bench import PROVISIONED, Bench
-from refusals import refusal, refused
+from refusals import refused
 from table_builder import GlobalIndex, provisioned
 from vector_requests import vector_index
 from vector_table import ADD_NEAR, DELETE_NEAR, VECTOR_TABLE
@@ -27,7 +27,6 @@ from services.global_tables.membership import lost_leaver_updates, merge_group, 
 from topology.catalog.global_tables import DEPARTED_MEMBERS_MAX, outbox_name, own_member
 from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
-from wire.levels import REGIONS_LEVEL, VECTORS_LEVEL, is_command_allowed
 
 pytestmark = pytest.mark.unit
 
@@ -185,7 +184,6 @@ def test_first_command_wins_a_race_to_create_or_reject_a_replica_table() -> None
     for order in permutations([pb.CatalogCommand(create_table=table), rejection(2)]):
         bench = Bench()
         assert [bench.apply(command).outcome for command in order] == [pb.CATALOG_OK, pb.CATALOG_CONFLICT]
-        assert not is_command_allowed(order[0], REGIONS_LEVEL - 1)
 
 
 def test_only_recently_removed_global_table_replicas_are_remembered() -> None:
@@ -193,13 +191,6 @@ def test_only_recently_removed_global_table_replicas_are_remembered() -> None:
     for first in (1, 2, 3):
         bench.apply(rejection(*range(first, first + DEPARTED_MEMBERS_MAX // 2)))
     assert [departure.own_id for departure in bench.copy.tables.departures] == [2, 3]
-
-
-def test_adding_a_global_table_replica_is_refused_during_a_cluster_upgrade() -> None:
-    bench = Bench()
-    bench.create_table()
-    bench.copy.level = REGIONS_LEVEL - 1
-    assert "trizone upgrade finish" in refusal(bench.update, ReplicaUpdates=updates("Create", "b")).message
 
 
 def test_global_table_settings_converge_whatever_the_order_of_updates() -> None:
@@ -267,7 +258,7 @@ def two_replicas(**members: Any) -> list[Bench]:
     return [replica(group(*order), **members) for order in permutations([member(1), member(2)])]
 
 
-def follow(bench: Bench, other: Bench, level: int = VECTORS_LEVEL) -> dict[str, int | None]:
+def follow(bench: Bench, other: Bench) -> dict[str, int | None]:
     """Adopt the settings of `other`. Returns the dimensions of each index, with None for a global secondary index."""
     deliver(bench, table_of(other).global_table)
     for _ in range(5):
@@ -277,7 +268,7 @@ def follow(bench: Bench, other: Bench, level: int = VECTORS_LEVEL) -> dict[str, 
             elif index.state is IndexState.CREATING:
                 bench.set_index_state(index.name, pb.INDEX_BACKFILLING)
                 bench.set_index_state(index.name, pb.INDEX_ACTIVE)
-        if (change := plan_following(table := table_of(bench), level)) is None:
+        if (change := plan_following(table := table_of(bench))) is None:
             return {index.name: index.vector and index.vector.dimensions for index in table.indexes}
         command = pb.ChangeTable(
             table_id=table.table_id,
@@ -294,10 +285,10 @@ def vector_creation(name: str, dimensions: int) -> Json:
     return {"VectorIndexUpdates": [{"Create": vector_index(name, Dimensions=dimensions)}]}
 
 
-def test_vector_index_is_replicated_to_a_region_only_after_that_region_upgrades() -> None:
+def test_vector_index_survives_a_change_by_a_region_that_has_not_created_it_yet() -> None:
     here, there = two_replicas()
     there.update(**ADD_NEAR)
-    assert follow(here, there, VECTORS_LEVEL - 1) == {}
+    deliver(here, table_of(there).global_table)
     here.update(TableClass="STANDARD_INFREQUENT_ACCESS")
     assert follow(there, here) == follow(here, there) == {"near": 2}
     assert here.describe()["VectorIndexes"] == there.describe()["VectorIndexes"]

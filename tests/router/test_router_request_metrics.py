@@ -14,7 +14,6 @@ from router.rpc.session import Session
 from router.transactions.outcome import Ending, TransactionOutcome
 from topology.catalog.tables import SYSTEM_REGION
 from wire import api_pb2, data_pb2
-from wire.levels import REQUEST_METRICS_LEVEL
 
 from .conftest import StoreBench
 
@@ -125,9 +124,8 @@ def test_transaction_conflict_metric_gets_one_sample_for_each_table_in_a_transac
     assert drained(store) == {(ONE, "TransactionConflict", ""): (2, 4), (TWO, "TransactionConflict", ""): (2, 2)}
 
 
-def test_request_metrics_skip_internal_tables_and_pause_during_an_upgrade(store: StoreBench) -> None:
+def test_request_metrics_skip_internal_tables(store: StoreBench) -> None:
     store.catalog.tables[1].region, store.catalog.tables[1].revision = SYSTEM_REGION, 2
     store.add_table("three", "pk S")
     store.meter.sample(TWO, "ConditionalCheckFailedRequests", "", 1.0)
-    store.copy.level = REQUEST_METRICS_LEVEL - 1
-    assert counted(store, "PutItem", PUT) == {}
+    assert store.meter.drain_requests() == {}

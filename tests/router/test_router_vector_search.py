@@ -5,7 +5,6 @@ import random
 from collections.abc import Iterable
 from typing import Any
 
-import orjson
 import pytest
 from vector_requests import numbers, vector_index
 
@@ -19,7 +18,6 @@ from router.operations.index_messages import index_message
 from router.operations.search_limit import SearchLimit, SizeSamples
 from router.routing.pending import Failure
 from wire import catalog_pb2
-from wire.levels import SEARCH_FILTERS_LEVEL, needs_finished_upgrade
 
 pytestmark = pytest.mark.unit
 
@@ -82,12 +80,6 @@ def test_search_returns_the_same_results_when_partitions_split_mid_search(
     assert scores_and_keys(call) == [(pytest.approx(rank(number)[0]), number) for number in best]
 
 
-def set_level(bench: Any, level: int) -> None:
-    bench.catalog.level = level
-    bench.catalog.version += 1
-    bench.copy.replace(bench.catalog)
-
-
 def test_numeric_partition_key_is_matched_without_float_rounding(store_bench: Any) -> None:
     add_table(store_bench, hashed="shop", filters=["cost"])
     exact, rounded = numbers(2**53, 2**53 + 1)
@@ -96,42 +88,6 @@ def test_numeric_partition_key_is_matched_without_float_rounding(store_bench: An
     assert scores_and_keys(store_bench.call("SearchVectors", SEARCH | where("shop = :v AND cost = :v", exact))) == [
         (0.0, 1)
     ]
-
-
-def test_equality_filters_use_the_old_wire_format_until_the_cluster_is_upgraded(store_bench: Any) -> None:
-    add_table(store_bench, hashed="tenant", filters=["color"])
-    set_level(store_bench, SEARCH_FILTERS_LEVEL - 1)
-    store(store_bench, 1, tenant=RED, color=RED)
-    store(store_bench, 2, tenant=RED)
-    request = SEARCH | where("tenant = :v AND :v = color")
-    call = store_bench.dispatch("SearchVectors", request)
-    (page,) = store_bench.submitted
-    old_form = {"projection": None, "names": None, "conditions": {"tenant": RED, "color": RED}}
-    assert orjson.loads(page.expressions) == old_form
-    store_bench.run()
-    assert scores_and_keys(call) == [(0.0, 1)]
-
-
-@pytest.mark.parametrize(
-    "text",
-    [
-        "color IN (:v)",
-        "NOT color <> :v",
-        "color = :v OR tenant = :v",
-        "color = :v AND color = :v",
-        "color = :v AND attribute_not_exists(tenant)",
-    ],
-)
-def test_complex_search_filters_are_refused_until_the_cluster_upgrade_is_finished(store_bench: Any, text: str) -> None:
-    add_table(store_bench, filters=["tenant", "color"])
-    set_level(store_bench, SEARCH_FILTERS_LEVEL - 1)
-    store(store_bench, 1, color=RED)
-    store(store_bench, 2)
-    code, message = store_bench.call("SearchVectors", SEARCH | where(text)).error
-    assert code == "ValidationException"
-    assert message.endswith(needs_finished_upgrade(""))
-    set_level(store_bench, SEARCH_FILTERS_LEVEL)
-    assert scores_and_keys(store_bench.call("SearchVectors", SEARCH | where(text))) == [(0.0, 1)]
 
 
 def test_a_search_fails_if_one_partition_does_not_respond(store_bench: Any) -> None:

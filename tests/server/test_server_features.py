@@ -26,17 +26,11 @@ def test_no_two_features_register_the_same_name(names_of) -> None:
 
 
 @pytest.mark.unit
-def test_version_requirements_refer_only_to_existing_operations() -> None:
-    for feature in FEATURES:
-        assert feature.levels.keys() <= {*feature.tasks, *feature.operations}
-
-
-@pytest.mark.unit
 def test_registered_features_cannot_override_core_operations_or_their_metrics() -> None:
     assert CORE_OPERATIONS.runs.items() <= OPERATIONS.runs.items()
     assert OPERATIONS.metric_names[: len(CORE_OPERATIONS.metric_names)] == CORE_OPERATIONS.metric_names
     with pytest.raises(ValueError, match="registered twice: GetItem"):
-        CORE_OPERATIONS.extended({"GetItem": CORE_OPERATIONS.runs["PutItem"]}, {})
+        CORE_OPERATIONS.extended({"GetItem": CORE_OPERATIONS.runs["PutItem"]})
 
 
 @pytest.mark.integration

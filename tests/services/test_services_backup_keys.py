@@ -28,7 +28,6 @@ from topology.base.job_kinds import BACKUP, RECOVERY, TAKE_BACKUP
 from topology.catalog.tables import NO_TABLES
 from wire import catalog_pb2 as pb
 from wire import data_pb2
-from wire.levels import LEVEL
 
 pytestmark = pytest.mark.unit
 
@@ -173,7 +172,7 @@ def test_enabling_cluster_encryption_does_not_encrypt_backups_of_other_clusters(
     write_manifest(archive := FolderStore(tmp_path), manifest)
     tables = replace(NO_TABLES, encryption=pb.ClusterEncryption(root_key_id="v1", encrypts_all=True))
     cluster = SimpleNamespace(
-        copy=SimpleNamespace(tables=tables, recordings={}, level=LEVEL),
+        copy=SimpleNamespace(tables=tables, recordings={}),
         jobs=SimpleNamespace(all_of=return_empty, put=return_empty, wake=return_empty),
         stores=SimpleNamespace(archive=archive),
         root_key=None,

@@ -1,17 +1,11 @@
 """Event source mappings accept and describe the same parameters as Lambda does for a DynamoDB stream."""
 
-import asyncio
-from types import SimpleNamespace
-
 import pytest
-from refusals import refusal, refused
+from refusals import refusal
 
-from runtime.clock import ManualClock
 from services.jobs.table import Job
 from services.triggers import specs
-from services.triggers.mappings import Mappings
 from topology.settings.functions import DestinationSettings, FunctionSettings
-from wire.levels import WINDOWS_LEVEL
 
 pytestmark = pytest.mark.unit
 
@@ -80,14 +74,6 @@ def test_empty_event_source_mapping_parameters_are_treated_as_omitted(members) -
 )
 def test_event_source_mapping_rejects_the_same_parameters_as_aws_lambda(members) -> None:
     assert refusal(described, **members).code == "InvalidParameterValueException"
-
-
-def test_tumbling_window_is_rejected_until_the_cluster_upgrade_is_finished() -> None:
-    cluster = SimpleNamespace(
-        copy=SimpleNamespace(level=WINDOWS_LEVEL - 1), client=None, jobs=None, clock=ManualClock()
-    )
-    with refused(message_part="trizone upgrade finish"):
-        asyncio.run(Mappings(cluster, None).create("us-east-1", REQUEST | {"TumblingWindowInSeconds": 1}))
 
 
 def test_lambda_settings_accept_long_names_and_do_not_save_unset_options() -> None:

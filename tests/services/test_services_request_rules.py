@@ -1,14 +1,12 @@
 """Validation of request fault rules, and the requests that they select."""
 
 import asyncio
-from types import SimpleNamespace
 
 import pytest
 
 from console.replies import Refusal
 from console.request_faults import RequestFaultBridge
 from services.interception.facts import facts_of
-from services.interception.injector import Injector
 from services.interception.rules import RuleState, error_rate_rules, parse_rule
 from topology.base.tunables import HELD_MS
 from topology.settings.cluster import REPLICA_DELAY_MS_MAX, FaultInjectionSettings
@@ -118,13 +116,6 @@ def test_identical_requests_get_one_injected_error_per_call_site():
 
 def test_printed_fault_rule_escapes_control_characters():
     assert str(parse_rule({"kind": "error", "table": "\x1b[2J"})) == r"error table=\x1b[2J"
-
-
-def test_stale_read_fault_cannot_be_injected_during_a_cluster_upgrade():
-    settings = SimpleNamespace(regions=SimpleNamespace(others=[]))
-    injector = Injector(SimpleNamespace(settings=settings, copy=SimpleNamespace(level=9)), None, None, None)
-    with pytest.raises(ValueError, match=r"stale-read.*upgrade"):
-        injector.add("a", parse_rule({"kind": "stale-read"}))
 
 
 def test_stale_read_fault_delay_exceeds_any_configurable_replica_delay():

@@ -26,7 +26,6 @@ from services.kms.table_keys import CONCURRENT_CHECKS_MAX
 from topology.catalog.tables import NO_TABLES
 from topology.settings.security import KmsSettings
 from wire import catalog_pb2 as pb
-from wire.levels import LEVEL
 
 pytestmark = pytest.mark.unit
 
@@ -122,7 +121,7 @@ def test_listing_backups_does_not_time_out_while_the_thread_pool_is_busy(tmp_pat
     manifest = Manifest("1700000000000-0123abcd", "b", "USER", 1, {"TableArn": table_arn("eu", "t"), "TableId": "u"})
     write_manifest(archive := FolderStore(tmp_path), manifest)
     cluster = SimpleNamespace(
-        copy=SimpleNamespace(tables=NO_TABLES, recordings={}, level=LEVEL),
+        copy=SimpleNamespace(tables=NO_TABLES, recordings={}),
         jobs=SimpleNamespace(all_of=return_empty, put=return_empty, wake=return_empty),
         stores=SimpleNamespace(archive=archive),
         root_key=None,

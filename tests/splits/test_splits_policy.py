@@ -27,7 +27,6 @@ from topology.placement.split_policy import may_split, median_cut, plan_split
 from topology.settings.partitions import SplitSettings
 from wire import catalog_pb2 as pb
 from wire import data_pb2
-from wire.levels import SPLITS_LEVEL
 
 unit, integration = pytest.mark.unit, pytest.mark.integration
 
@@ -90,7 +89,6 @@ def test_partition_is_not_split_automatically_during_cooldown_or_at_the_partitio
     cluster.settle()
     assert (allowed(999), allowed(1000)) == ([2], [1, 2, child])
     assert allowed(1000, count_max=3) == allowed(1000, settings=SplitSettings(automatic=False)) == []
-    assert not may_split(ChangingCatalog(level=SPLITS_LEVEL - 1).catalog, 1, resting, COUNT_MAX, CREATED_MS)
 
 
 @unit

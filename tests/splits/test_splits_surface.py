@@ -23,7 +23,7 @@ from local.base.errors import EXIT_USAGE, InterruptedByUser
 from local.base.invocation import DEFAULT_COMMANDS
 from local.base.signals import StopRequests
 from local.data_dir.member_record import Members
-from local.scaling.splits import Split, choose_point, require_splits, split_progress
+from local.scaling.splits import Split, choose_point, split_progress
 from local.status.cluster_status import ClusterStatus
 from local.status.node_changes import is_settled
 from local.status.text import split_lines
@@ -33,7 +33,7 @@ from topology.placement import splits
 from topology.placement.partition_tree import branches, family_of
 from trizone_server.testing import Cluster, TrizoneError
 from wire import catalog_pb2 as pb
-from wire.levels import SPLITS_LEVEL
+from wire.levels import LEVEL
 
 
 def at(byte: int) -> bytes:
@@ -43,7 +43,7 @@ def at(byte: int) -> bytes:
 def layout_with(*done: tuple[int, int], planned: tuple[int, int] | None = None) -> pb.Catalog:
     """Four founding partitions after some splits, each given as the parent and the first byte of the child."""
     layout = layout_of(version=1 + 2 * len(done) + bool(planned))
-    layout.level = SPLITS_LEVEL
+    layout.level = LEVEL
     for partition, first_hash in zip(layout.partitions[1:], initial_boundaries(4), strict=True):
         partition.first_hash = first_hash
     for parent, byte in (*done, *filter(None, [planned])):
@@ -103,17 +103,6 @@ def test_split_of_an_invalid_partition_is_a_usage_error(partition: int, first_ha
     with refused(EXIT_USAGE, message) as found:
         choose_point(layout_with(), partition, first_hash)
     assert found.error.hint
-
-
-@pytest.mark.unit
-@pytest.mark.parametrize(("program", "hint"), [(SPLITS_LEVEL, "trizone upgrade finish"), (1, "trizone upgrade")])
-def test_split_is_refused_during_a_cluster_upgrade_with_a_hint_to_finish_it(program: int, hint: str) -> None:
-    survey = survey_of(layout_of())
-    for status in survey.statuses.values():
-        status.program_level = program
-    with refused(message_part="until the cluster's upgrade is finished") as found:
-        require_splits(survey, DEFAULT_COMMANDS)
-    assert found.error.hint == hint
 
 
 @pytest.mark.unit
