@@ -14,7 +14,7 @@ from cli.options import DEFAULT_DATA_HELP, JsonOption
 from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE, option, shortest
 from local.base.text_tables import FittedTable
-from local.data_dir.folder import DEFAULT_CONFIG, ClusterFolder, default_folder, read_settings, settings_to_start
+from local.data_dir.folder import ClusterFolder, default_folder
 from local.security.certificate_report import report
 from local.security.certificates import (
     AUTHORITY,
@@ -25,6 +25,7 @@ from local.security.certificates import (
     is_managed_elsewhere,
     issue_link_client,
 )
+from local.settings.config_file import DEFAULT_CONFIG, read_settings, settings_to_start
 from runtime.texts import printable
 from topology.settings.certificates import remembered_directory
 from topology.settings.cluster import ClusterSettings, load_settings

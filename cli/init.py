@@ -13,16 +13,10 @@ from cli.options import DEFAULT_DATA_HELP, DaxOption, SecureOption
 from dynamo.arns import use_account
 from local.base.invocation import TRIZONE
 from local.base.processes import usable_cores
-from local.data_dir.folder import (
-    DEFAULT_CONFIG,
-    SHIPPED_CONFIG,
-    ClusterFolder,
-    default_folder,
-    read_settings,
-    settings_to_start,
-)
+from local.data_dir.folder import ClusterFolder, default_folder
 from local.security.preparation import last_security, prepare_files, require_files, require_stopped
 from local.security.secrets_directory import publish_bundle, with_secrets_outside
+from local.settings.config_file import DEFAULT_CONFIG, SHIPPED_CONFIG, read_settings, settings_to_start
 from local.settings.ports import spare_ports
 from local.settings.resolve import resolve
 from local.settings.security import with_security

@@ -16,7 +16,7 @@ from typing import Final
 import yaml
 
 from local.base.errors import CommandError
-from local.data_dir.folder import read_settings
+from local.settings.config_file import read_settings
 
 PROFILE: Final = "dax"
 PROFILES_VARIABLE: Final = "COMPOSE_PROFILES"

@@ -16,8 +16,8 @@ import yaml
 
 from deploy.dax import initialize, with_cache_nodes
 from local.base.errors import CommandError
-from local.data_dir.folder import read_settings
 from local.security.certificates import Issuing, ensure_certificates
+from local.settings.config_file import read_settings
 from wire.tls import KEY_FILE
 from wire.tls_roles import MONITOR, NODE, ROUTER
 

@@ -34,7 +34,7 @@ from cli.backup_lines import problem_lines
 from cli.backups.admin import BackupOperator
 from local.base.errors import CommandError
 from local.base.signals import StopRequests
-from local.data_dir.folder import read_settings
+from local.settings.config_file import read_settings
 from runtime.json_type import Json
 from topology.settings.archive import ArchiveSettings
 

@@ -22,7 +22,8 @@ from benchmarks.harness.program import argument_parser, echo, echo_conditions, m
 from benchmarks.harness.ratios import ratio_line
 from benchmarks.load.requests import CHANGE_PLAIN, CHANGE_STREAMED
 from local.base.signals import StopRequests
-from local.data_dir.folder import ClusterFolder, read_settings
+from local.data_dir.folder import ClusterFolder
+from local.settings.config_file import read_settings
 from testbed.harness.regions import running_regions
 
 EAST, WEST = "us-east-1", "us-west-1"

@@ -23,7 +23,8 @@ from benchmarks.load.requests import OPEN, QUERY_TABLE, TABLE, Access, RequestSe
 from local.base.errors import EXIT_USAGE, CommandError, InterruptedByUser
 from local.base.processes import ProcessRecord, ProcessTable, wait_for_end
 from local.base.signals import StopRequests
-from local.data_dir.folder import ClusterFolder, read_settings
+from local.data_dir.folder import ClusterFolder
+from local.settings.config_file import read_settings
 from local.settings.ports import is_free, spare_ports
 from local.start.one_cluster import resolve_here
 from local.supervision.supervisor import Echo, Supervisor

@@ -15,8 +15,9 @@ from cli.backups.progress import bar
 from cli.console import note
 from dynamo.arns import in_own_account
 from local.base.errors import EXIT_USAGE, CommandError
-from local.data_dir.folder import DEFAULT_CONFIG, ClusterFolder, read_settings, settings_to_start
+from local.data_dir.folder import ClusterFolder
 from local.security.root_key import root_key_of
+from local.settings.config_file import DEFAULT_CONFIG, read_settings, settings_to_start
 from runtime.clock import SystemClock
 from runtime.json_type import Json
 from runtime.root_key import VARIABLE

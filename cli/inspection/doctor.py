@@ -24,7 +24,8 @@ from cli.options import JsonOption
 from local.base.errors import EXIT_FAILED, CommandError
 from local.base.invocation import DATA_VARIABLE
 from local.base.processes import ProcessTable, usable_cores
-from local.data_dir.folder import DEFAULT_CONFIG, DEFAULT_FOLDER, ClusterFolder, config_option, settings_to_start
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
+from local.settings.config_file import DEFAULT_CONFIG, config_option, settings_to_start
 from local.settings.ports import is_free
 from runtime.clock import SystemClock
 from runtime.plurals import counted

@@ -18,8 +18,8 @@ from typing import Final
 from access.accounts import new_access_file
 from deploy.kube.api import Api, ApiError
 from local.base.errors import CommandError
-from local.data_dir.folder import read_settings
 from local.security.certificates import AUTHORITY, Issuing, ensure_certificates
+from local.settings.config_file import read_settings
 from local.settings.resolve import differences
 from runtime.root_key import RootKey
 from runtime.secret_files import DiskSecretFile

@@ -28,8 +28,9 @@ from local.base.invocation import DATA_VARIABLE, TRIZONE
 from local.base.processes import ProcessTable, send, wait_for_all
 from local.control.access import control_address
 from local.control.listening import control_process, listen, watch
-from local.data_dir.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
+from local.data_dir.folder import ClusterFolder
 from local.security.root_key import copy_beside
+from local.settings.config_file import SHIPPED_CONFIG, read_settings
 from local.settings.ports import PortClaims, free_ports, is_free
 from local.settings.region_layout import REGIONS_MAX, ports_of
 from local.settings.resolve import Resolved, with_ports

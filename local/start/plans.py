@@ -10,9 +10,10 @@ from pathlib import Path
 
 from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE, Commands
-from local.data_dir.folder import DEFAULT_CONFIG, ClusterFolder, config_option, settings_to_start
+from local.data_dir.folder import ClusterFolder
 from local.security.preparation import last_security
 from local.security.secrets_directory import publish_bundle, share_secrets, with_secrets_outside
+from local.settings.config_file import DEFAULT_CONFIG, config_option, settings_to_start
 from local.settings.ports import PortClaims, free_ports
 from local.settings.region_layout import connected, for_region, later_http_ports, ports_of, region_names
 from local.settings.resolve import Resolved

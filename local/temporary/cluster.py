@@ -10,8 +10,9 @@ from dataclasses import replace
 from local.base.errors import CommandError
 from local.base.invocation import TRIZONE
 from local.data_dir import temporary
-from local.data_dir.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
+from local.data_dir.folder import ClusterFolder
 from local.forking.client import ForkServer
+from local.settings.config_file import SHIPPED_CONFIG, read_settings
 from local.start.options import StartOptions
 from local.start.plans import plan_for
 from local.start.running import Running, running

@@ -23,11 +23,12 @@ from access.signing import Credentials
 from local.base.processes import ProcessRecord, ProcessTable, identify, wait_for_end
 from local.base.signals import StopRequests
 from local.clients.status_probe import NodeProbe
-from local.data_dir.folder import ClusterFolder, read_settings
+from local.data_dir.folder import ClusterFolder
 from local.scaling import resize
 from local.scaling.splits import layout_to_split, split_progress, start_split
 from local.security.credentials import ca_file_of, client_environment, client_tls, credentials_of
 from local.security.preparation import prepare_files
+from local.settings.config_file import read_settings
 from local.settings.region_layout import ports_of
 from local.settings.security import SECURITY_DIRECTORY
 from local.start.one_cluster import resolve_here

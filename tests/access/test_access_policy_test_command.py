@@ -9,7 +9,7 @@ from refusals import refusal
 from typer.testing import CliRunner, Result
 
 from cli.policy.commands import app
-from local.data_dir.folder import SHIPPED_CONFIG
+from local.settings.config_file import SHIPPED_CONFIG
 
 pytestmark = pytest.mark.unit
 

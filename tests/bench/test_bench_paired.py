@@ -7,7 +7,7 @@ from benchmarks.commands.paired import changed_config, main, summary, throttled_
 from benchmarks.harness.cluster import CONFIG
 from benchmarks.load.generators import Measurement
 from benchmarks.load.requests import DIALECTS, OPERATIONS, signed, signed_wire_requests
-from local.data_dir.folder import read_settings
+from local.settings.config_file import read_settings
 
 pytestmark = pytest.mark.integration
 

@@ -12,7 +12,8 @@ from cli.init import init
 from cli.status import health
 from local.base.errors import CommandError
 from local.clients.status_probe import query_routers
-from local.data_dir.folder import DEFAULT_CONFIG, ClusterFolder, settings_to_start
+from local.data_dir.folder import ClusterFolder
+from local.settings.config_file import DEFAULT_CONFIG, settings_to_start
 
 pytestmark = pytest.mark.unit
 

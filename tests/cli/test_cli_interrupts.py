@@ -11,7 +11,8 @@ from pathlib import Path
 import pytest
 
 from local.base.processes import ProcessTable, identify
-from local.data_dir.folder import ClusterFolder, read_settings
+from local.data_dir.folder import ClusterFolder
+from local.settings.config_file import read_settings
 from local.settings.resolve import resolve
 
 pytestmark = [pytest.mark.integration, pytest.mark.rotating("cli")]

@@ -18,7 +18,8 @@ from refusals import refusal
 from cli import console
 from cli.console import say
 from local.base.errors import explain
-from local.data_dir.folder import ClusterFolder, read_settings
+from local.data_dir.folder import ClusterFolder
+from local.settings.config_file import read_settings
 from local.settings.resolve import resolve
 from local.start.one_cluster import first_command, installed_client, warn_of_risks
 

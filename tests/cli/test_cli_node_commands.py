@@ -13,7 +13,7 @@ from in_process_cli import run_trizone
 from layouts import layout_of, survey_of
 from refusals import refusal
 
-from local.data_dir.folder import SHIPPED_CONFIG
+from local.settings.config_file import SHIPPED_CONFIG
 from node.membership.home import NodeDataDirectory, NodeRecord
 from topology.base.addresses import split_address
 from topology.placement import balance, nodes

@@ -8,7 +8,7 @@ import yaml
 from in_process_cli import run_on
 from table_builder import create_table
 
-from local.data_dir.folder import SHIPPED_CONFIG
+from local.settings.config_file import SHIPPED_CONFIG
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until
 

@@ -9,7 +9,8 @@ import yaml
 
 from cli.init import init
 from deploy.project import EXTRA_SERVICES, FILE
-from local.data_dir.folder import ClusterFolder, read_settings
+from local.data_dir.folder import ClusterFolder
+from local.settings.config_file import read_settings
 
 pytestmark = pytest.mark.unit
 

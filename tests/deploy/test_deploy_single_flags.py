@@ -10,7 +10,7 @@ from refusals import refusal, refused
 from deploy.single.flags import parse, usage
 from deploy.single.settings import default_control_port, like_dynamodb_local, opened, with_file_values
 from local.base.errors import CommandError
-from local.data_dir.folder import SHIPPED_CONFIG, read_settings
+from local.settings.config_file import SHIPPED_CONFIG, read_settings
 from local.settings.region_layout import connected
 from local.settings.resolve import with_ports
 from local.start.options import StartOptions

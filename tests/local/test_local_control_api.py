@@ -22,9 +22,9 @@ from local.control.controller import METHODS, Controller
 from local.control.description import endpoints_of
 from local.control.http import BODY_BYTES_MAX, Application, ControlServer
 from local.control.serving import execute
-from local.data_dir.folder import SHIPPED_CONFIG, read_settings
 from local.reset.layers import TableChange, applied
 from local.seed.model import Seed
+from local.settings.config_file import SHIPPED_CONFIG, read_settings
 
 pytestmark = pytest.mark.integration
 

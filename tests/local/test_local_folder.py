@@ -12,7 +12,8 @@ from refusals import refusal
 
 from cli.tail import Position, print_new, tail_file
 from local.base.errors import CommandError
-from local.data_dir.folder import ClusterFolder, read_settings
+from local.data_dir.folder import ClusterFolder
+from local.settings.config_file import read_settings
 from local.settings.resolve import Resolved, resolve
 from runtime.files import write_atomically
 from topology.settings.cluster import FaultInjectionSettings, load_settings

@@ -9,9 +9,10 @@ from layouts import layout_of
 from local.base.errors import CommandError
 from local.base.processes import release, start
 from local.base.signals import StopRequests
-from local.data_dir.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
+from local.data_dir.folder import ClusterFolder
 from local.data_dir.member_record import Members, zone_for_node, zone_for_router
 from local.scaling.resize import add_node
+from local.settings.config_file import SHIPPED_CONFIG, read_settings
 from local.settings.resolve import resolve
 from local.supervision.supervisor import Supervisor
 from topology.settings.cluster import NodeSettings, RouterSettings

@@ -6,7 +6,8 @@ import pytest
 from in_process_cli import CommandResult, run_trizone
 from refusals import refusal
 
-from local.data_dir.folder import SHIPPED_CONFIG, ClusterFolder
+from local.data_dir.folder import ClusterFolder
+from local.settings.config_file import SHIPPED_CONFIG
 from local.settings.region_layout import for_region
 from testbed.harness.settings import settings_text
 from topology.settings.cluster import load_settings

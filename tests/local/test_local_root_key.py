@@ -8,8 +8,9 @@ from in_process_cli import run_trizone
 from cli.inspection.encryption import check_encryption, key_finding
 from cli.inspection.findings import Level
 from local.base.errors import CommandError
-from local.data_dir.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
+from local.data_dir.folder import ClusterFolder
 from local.security.root_key import key_path, remember_key_path, require_root_key
+from local.settings.config_file import SHIPPED_CONFIG, read_settings
 from node.encryption.keys import keys_in
 from runtime.root_key import VARIABLE, open_root_key
 from topology.settings.cluster import ClusterSettings

@@ -8,9 +8,10 @@ import pytest
 
 from cli.inspection.encryption import check_encryption
 from cli.inspection.findings import Level
-from local.data_dir.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
+from local.data_dir.folder import ClusterFolder
 from local.security.root_key import copy_path, require_root_key, root_key_of
 from local.security.secrets_directory import move_files
+from local.settings.config_file import SHIPPED_CONFIG, read_settings
 from node.encryption.keys import keys_in
 from runtime import volumes
 from runtime.root_key import COPY_VARIABLE, VARIABLE, RootKey, RootKeyUnavailable, open_root_key, root_key_path

@@ -13,10 +13,11 @@ from in_process_cli import run_trizone
 from cli.inspection.findings import Level
 from cli.inspection.security import check_security
 from local.base.errors import CommandError
-from local.data_dir.folder import ClusterFolder, read_settings
+from local.data_dir.folder import ClusterFolder
 from local.security.certificates import Issuing, ensure_certificates
 from local.security.credentials import credentials_of
 from local.security.preparation import require_stopped
+from local.settings.config_file import read_settings
 from local.settings.ports import PortClaims
 from local.start.one_cluster import warn_of_risks
 from local.start.options import FREE_PORT, StartOptions

@@ -11,7 +11,8 @@ from local.base.errors import CommandError
 from local.base.processes import ProcessRecord, ProcessTable, identify
 from local.base.processes import start as start_process
 from local.base.signals import StopRequests
-from local.data_dir.folder import ClusterFolder, read_settings
+from local.data_dir.folder import ClusterFolder
+from local.settings.config_file import read_settings
 from local.settings.resolve import resolve
 from local.supervision import supervisor as supervisor_module
 from local.supervision.children import Children

@@ -7,7 +7,8 @@ import socket
 import pytest
 
 from local.data_dir import temporary
-from local.data_dir.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
+from local.data_dir.folder import ClusterFolder
+from local.settings.config_file import SHIPPED_CONFIG, read_settings
 from local.settings.ports import PortClaims, free_ports
 from local.start.options import StartOptions
 from local.start.plans import plan_for, record_plan

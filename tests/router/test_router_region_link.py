@@ -10,7 +10,7 @@ from refusals import refused
 
 from dynamo.arns import DEFAULT_ACCOUNT
 from dynamo.errors import conditional_check_failed
-from local.data_dir.folder import SHIPPED_CONFIG, read_settings
+from local.settings.config_file import SHIPPED_CONFIG, read_settings
 from router.regions.calls import BODY_BYTES_MAX, BYTES_MAX, CALLS_MAX, RegionCall, RegionUnreachable
 from router.regions.link import Regions
 from router.regions.transport import PipeTransport

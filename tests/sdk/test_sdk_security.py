@@ -20,8 +20,8 @@ from trizone.credentials import signed_metadata
 from trizone.dialer import Security
 from trizone.routers import Routers
 
-from local.data_dir.folder import SHIPPED_CONFIG, read_settings
 from local.security.certificates import ensure_certificates, ensure_link_authority, issue_link_client
+from local.settings.config_file import SHIPPED_CONFIG, read_settings
 from wire import api_pb2, services
 from wire.http2.server import PipeContext, PipeServer
 from wire.tls import ServerTls

@@ -12,7 +12,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from local.data_dir.folder import SHIPPED_CONFIG, read_settings
+from local.settings.config_file import SHIPPED_CONFIG, read_settings
 from local.start.one_cluster import warn_of_risks
 from runtime.clock import ManualClock
 from services.jobs.table import Job

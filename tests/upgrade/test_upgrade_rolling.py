@@ -17,7 +17,7 @@ from table_builder import table_definition
 from upgrade_directories import HERE, run_in_process, run_in_subprocess
 
 from cli.inspection.stores import newest_catalog
-from local.data_dir.folder import read_settings
+from local.settings.config_file import read_settings
 from testbed.harness.clients import client_of, make_table
 from testbed.harness.settings import free_http_port, settings_text
 from wire.levels import LEVEL, storage_format
