@@ -22,8 +22,9 @@ from chaos.targets.roster import members_of
 from local.settings.region_layout import REGIONS_MAX
 from runtime.files import read_limited
 from testbed.harness.settings import settings_text
-from topology.settings.cluster import ClusterSettings, MembershipSettings, SettingsError, load_settings
+from topology.settings.cluster import ClusterSettings, MembershipSettings
 from topology.settings.error_messages import model_error_reason
+from topology.settings.loader import SettingsError, load_settings
 from topology.settings.yaml_lines import Document, InvalidFile, Problem, parse
 from topology.settings.yaml_lines import Path as KeyPath
 

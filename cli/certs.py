@@ -28,7 +28,8 @@ from local.security.certificates import (
 from local.settings.config_file import DEFAULT_CONFIG, read_settings, settings_to_start
 from runtime.texts import printable
 from topology.settings.certificates import remembered_directory
-from topology.settings.cluster import ClusterSettings, load_settings
+from topology.settings.cluster import ClusterSettings
+from topology.settings.loader import load_settings
 from wire.tls import CA_FILE, CERT_FILE, KEY_FILE, ROLE_CA_FILE
 from wire.tls_files import utc_text
 from wire.tls_roles import NODE, ROLES, ROUTER

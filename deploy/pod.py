@@ -16,7 +16,8 @@ from typing import Final
 from deploy.kube.api import Api, ApiError
 from node.membership.home import removal_mark
 from runtime.files import read_limited
-from topology.settings.cluster import ClusterSettings, SettingsError, load_settings
+from topology.settings.cluster import ClusterSettings
+from topology.settings.loader import SettingsError, load_settings
 
 API_TIMEOUT_S: Final = 3.0
 API_ATTEMPTS: Final = 5

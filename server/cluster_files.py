@@ -7,7 +7,8 @@ from dynamo.arns import use_account
 from runtime.files import read_limited
 from server.node_file import add_node_options
 from topology.settings.account import qualified
-from topology.settings.cluster import ClusterSettings, load_settings
+from topology.settings.cluster import ClusterSettings
+from topology.settings.loader import load_settings
 from topology.settings.secret_values import revealed
 
 CLUSTER_ID_FILE = "cluster-id"

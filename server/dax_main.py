@@ -14,7 +14,7 @@ from runtime.stopping import exiting_without
 from server.cluster_files import CLUSTER_ID_FILE, add_process_options, load_cluster
 from server.dax_process import run
 from server.node_file import NodeOptions
-from topology.settings.cluster import SettingsError
+from topology.settings.loader import SettingsError
 
 
 def main(arguments: list[str] | None = None) -> int:

@@ -18,7 +18,7 @@ from runtime.stopping import exiting_without
 from server.cluster_files import CLUSTER_ID_FILE, add_process_options, load_cluster
 from server.node_file import NodeOptions
 from server.router_process import run
-from topology.settings.cluster import SettingsError
+from topology.settings.loader import SettingsError
 
 TAKE_OVER_OPTION = "--take-over"
 

@@ -30,7 +30,8 @@ from local.start.one_cluster import resolve_here
 from local.supervision.supervisor import Echo, Supervisor
 from runtime.clock import SystemClock
 from testbed.harness.settings import free_http_port, settings_text
-from topology.settings.cluster import ClusterSettings, load_settings
+from topology.settings.cluster import ClusterSettings
+from topology.settings.loader import load_settings
 from topology.settings.security import SecuritySettings
 
 CONFIG = Path(__file__).parents[2] / "cluster.yaml"

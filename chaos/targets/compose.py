@@ -30,7 +30,8 @@ from testbed.harness.settings import HOST, free_http_port, with_leaders_spread
 from testbed.harness.waiting import NeverHappened, wait_until
 from topology.placement import nodes as node_rules
 from topology.settings.account import qualified
-from topology.settings.cluster import ClusterSettings, load_settings
+from topology.settings.cluster import ClusterSettings
+from topology.settings.loader import load_settings
 from wire import catalog_pb2
 
 START_TIMEOUT_S = 90.0

@@ -22,7 +22,7 @@ from local.base.invocation import TRIZONE, option
 from local.data_dir.folder import ClusterFolder, default_folder
 from local.seed.reading import read_seed
 from local.temporary.command import require_program
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 
 TARGETS = ("local", "compose", "running")
 _USE_TEMPORARY = "omit --against running to use a temporary cluster"

@@ -25,7 +25,8 @@ from node.storage.rocks import RocksView
 from replication.ports import StoreReader
 from runtime.files import read_limited
 from runtime.root_key import RootKeyUnavailable
-from topology.settings.cluster import ClusterSettings, SettingsError, load_settings
+from topology.settings.cluster import ClusterSettings
+from topology.settings.loader import SettingsError, load_settings
 from wire import catalog_pb2
 
 NODES = "nodes"

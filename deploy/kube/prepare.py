@@ -23,7 +23,8 @@ from local.settings.config_file import read_settings
 from local.settings.resolve import differences
 from runtime.root_key import RootKey
 from runtime.secret_files import DiskSecretFile
-from topology.settings.cluster import ClusterSettings, SettingsError, load_settings
+from topology.settings.cluster import ClusterSettings
+from topology.settings.loader import SettingsError, load_settings
 from wire.tls import CA_FILE, ROLE_CA_FILE, CertificateProblem, Certificates
 from wire.tls_roles import NODE, OPERATOR, ROLES, ROUTER
 

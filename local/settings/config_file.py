@@ -7,7 +7,8 @@ from local.base.invocation import TRIZONE, option, shortest
 from local.settings.security import with_absolute_paths
 from runtime.files import read_limited
 from services.archive.locations import with_absolute_folders
-from topology.settings.cluster import ClusterSettings, SettingsError, load_settings
+from topology.settings.cluster import ClusterSettings
+from topology.settings.loader import SettingsError, load_settings
 
 DEFAULT_CONFIG = Path("cluster.yaml")
 # The default settings file, next to `local/` both in the repository and in an installation (scripts.wheel_hook).

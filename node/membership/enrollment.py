@@ -20,7 +20,8 @@ from runtime.files import write_atomically
 from runtime.listening import bind_hosts, has_ipv6
 from topology.base.addresses import join_address, split_address
 from topology.settings.certificates import certificates_in
-from topology.settings.cluster import ClusterSettings, load_settings
+from topology.settings.cluster import ClusterSettings
+from topology.settings.loader import load_settings
 from wire import catalog_pb2, data_pb2
 from wire.http2.unary import UnaryChannel
 from wire.levels import MEMBERSHIP_LEVEL, needs_finished_upgrade

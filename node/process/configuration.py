@@ -27,7 +27,8 @@ from topology.base.arguments import address_argument
 from topology.placement.nodes import NAME
 from topology.settings.account import qualified
 from topology.settings.certificates import certificates_of, remembered_directory
-from topology.settings.cluster import MIB, ClusterSettings, NodeSettings, SettingsError, load_settings
+from topology.settings.cluster import MIB, ClusterSettings, NodeSettings
+from topology.settings.loader import SettingsError, load_settings
 from wire.tls import Certificates
 from wire.tls_roles import NODE
 

@@ -31,7 +31,7 @@ from services.archive.stores import (
 )
 from testbed.harness.settings import settings_text
 from topology.settings.archive import S3Settings
-from topology.settings.cluster import SettingsError, load_settings
+from topology.settings.loader import SettingsError, load_settings
 
 pytestmark = pytest.mark.integration
 

@@ -16,7 +16,7 @@ from services.capacity.recorder import LAST_SAVE_S_MAX, Recorder
 from services.capacity.tallies import account_table
 from topology.catalog.founding import bootstrap_catalog
 from topology.catalog.tables import CAPACITY_TABLE, SYSTEM_REGION
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 from wire import catalog_pb2 as pb
 
 pytestmark = pytest.mark.unit

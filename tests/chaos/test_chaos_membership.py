@@ -19,7 +19,7 @@ from chaos.targets.base import TargetError
 from chaos.targets.roster import Member, Roster
 from testbed.harness.settings import settings_text
 from topology.placement import nodes
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 from wire import catalog_pb2 as pb
 
 pytestmark = pytest.mark.unit

@@ -10,7 +10,7 @@ from chaos.faults.registry import FAULTS
 from chaos.scenario_loader import ScenarioError
 from chaos.targets.compose import ComposeTarget
 from testbed.harness.settings import settings_text
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 
 pytestmark = pytest.mark.unit
 

@@ -10,7 +10,8 @@ from in_process_cli import run_trizone
 from cli.inspection import installation, machine
 from cli.inspection.condition import data_findings, port_finding
 from cli.inspection.findings import DoctorFinding, Level
-from topology.settings.cluster import ClusterSettings, load_settings
+from topology.settings.cluster import ClusterSettings
+from topology.settings.loader import load_settings
 
 pytestmark = pytest.mark.integration
 

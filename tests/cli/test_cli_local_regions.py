@@ -22,7 +22,7 @@ from testbed.harness.clients import client_of
 from testbed.harness.cluster import processes_below
 from testbed.harness.settings import HOST, free_http_port
 from testbed.harness.waiting import wait_until
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 

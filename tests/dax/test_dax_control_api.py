@@ -22,7 +22,7 @@ from dax.control.nodes import Replies
 from dax.control.parameters import DEFAULT_GROUP, effective_ttls
 from dax.control.report import dax_problems, dax_report
 from services.jobs.table import Job
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 from wire.dax_pb2 import DaxCacheStatus, DaxStatus
 
 pytestmark = pytest.mark.unit

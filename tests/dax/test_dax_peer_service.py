@@ -14,7 +14,7 @@ from dax.cache.pipes import DialedLink
 from dax.cache.record import Record
 from dax.peer_service import PeerService
 from runtime.clock import ManualClock
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 from wire import services
 from wire.dax_pb2 import DaxAdminRequest, DaxRequest, DaxStatus
 from wire.http2.server import PipeServer

@@ -9,7 +9,7 @@ import pytest
 import yaml
 
 from scripts.generate_kustomize import CHART, FILES, FOLDER, generated
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 from wire.tls_roles import ANY_HOST, ROLES, role_in
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.rotating("deploy")]

@@ -27,7 +27,7 @@ from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.settings import HOST, free_http_port
 from testbed.harness.waiting import wait_until
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 
 pytestmark = [
     pytest.mark.cluster,

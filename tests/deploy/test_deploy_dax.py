@@ -12,8 +12,8 @@ from deploy.dax import with_cache_nodes
 from deploy.project import FILE, SETTINGS_FILE
 from deploy.support import SupportImages
 from scripts.compose.up import call
-from topology.settings.cluster import load_settings
 from topology.settings.dax import CacheNodeSettings
+from topology.settings.loader import load_settings
 
 pytestmark = pytest.mark.unit
 

@@ -18,7 +18,7 @@ from deploy.support import SupportImages, published_image
 from local.data_dir.folder import ClusterFolder
 from runtime import root_key, volumes
 from scripts.compose.up import WITHOUT_BALANCER, call
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 
 pytestmark = pytest.mark.unit
 

@@ -15,7 +15,8 @@ from deploy.image import ROOT
 from deploy.pod import command_for
 from deploy.project import FILE
 from local.data_dir.folder import ClusterFolder
-from topology.settings.cluster import NodeSettings, RouterSettings, load_settings
+from topology.settings.cluster import NodeSettings, RouterSettings
+from topology.settings.loader import load_settings
 
 pytestmark = [pytest.mark.unit, pytest.mark.rotating("deploy")]
 

@@ -14,7 +14,7 @@ from local.settings.config_file import SHIPPED_CONFIG, read_settings
 from local.settings.region_layout import connected
 from local.settings.resolve import with_ports
 from local.start.options import StartOptions
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 
 pytestmark = pytest.mark.unit
 

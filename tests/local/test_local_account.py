@@ -22,7 +22,7 @@ from node.storage.in_memory import MemoryStore
 from server.cluster_files import load_cluster
 from server.core import region_hello
 from topology.settings.account import qualified
-from topology.settings.cluster import SettingsError, load_settings
+from topology.settings.loader import SettingsError, load_settings
 
 pytestmark = pytest.mark.unit
 

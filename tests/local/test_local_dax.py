@@ -18,7 +18,8 @@ from local.settings.region_layout import ports_of
 from local.settings.resolve import PreviousRun, Resolved, resolve
 from local.status.cluster_status import collect
 from local.status.text import cache_lines, next_lines
-from topology.settings.cluster import ClusterSettings, load_settings
+from topology.settings.cluster import ClusterSettings
+from topology.settings.loader import load_settings
 from wire.dax_pb2 import DaxStatus
 
 pytestmark = pytest.mark.unit

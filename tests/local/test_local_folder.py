@@ -16,8 +16,9 @@ from local.data_dir.folder import ClusterFolder
 from local.settings.config_file import read_settings
 from local.settings.resolve import Resolved, resolve
 from runtime.files import write_atomically
-from topology.settings.cluster import FaultInjectionSettings, load_settings
+from topology.settings.cluster import FaultInjectionSettings
 from topology.settings.functions import FunctionSettings
+from topology.settings.loader import load_settings
 from topology.settings.security import KmsSettings
 
 pytestmark = pytest.mark.unit

@@ -10,7 +10,7 @@ from local.data_dir.folder import ClusterFolder
 from local.settings.config_file import SHIPPED_CONFIG
 from local.settings.region_layout import for_region
 from testbed.harness.settings import settings_text
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 
 pytestmark = pytest.mark.unit
 

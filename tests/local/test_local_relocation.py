@@ -4,7 +4,7 @@ import pytest
 
 from local.data_dir.relocation import with_own_nodes
 from testbed.harness.settings import settings_text
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 
 pytestmark = pytest.mark.unit
 

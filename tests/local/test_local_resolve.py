@@ -10,7 +10,8 @@ from refusals import refusal, refused
 from local.base.errors import CommandError
 from local.base.invocation import DEFAULT_COMMANDS, Commands
 from local.settings.resolve import PreviousRun, Resolved, resolve
-from topology.settings.cluster import ClusterSettings, load_settings
+from topology.settings.cluster import ClusterSettings
+from topology.settings.loader import load_settings
 
 pytestmark = pytest.mark.unit
 

@@ -21,7 +21,8 @@ from local.status.text import (
     summary,
     write_problem_lines,
 )
-from topology.settings.cluster import ClusterSettings, load_settings
+from topology.settings.cluster import ClusterSettings
+from topology.settings.loader import load_settings
 from wire import data_pb2 as pb
 from wire.router_health import SLOW_RESPONSES
 

@@ -27,7 +27,7 @@ from router.routing.partition_map import PartitionMap
 from runtime.clock import ManualClock
 from topology.catalog.founding import bootstrap_catalog
 from topology.placement import nodes
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 from topology.status.node_progress import moves_in_progress, routes
 from wire import catalog_pb2 as pb
 from wire import data_pb2

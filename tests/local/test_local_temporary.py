@@ -15,7 +15,7 @@ from local.start.plans import plan_for, record_plan
 from local.temporary.environment import redirected, with_other_services
 from local.temporary.settings import for_tests
 from services.triggers.names import Names
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 
 pytestmark = pytest.mark.unit
 

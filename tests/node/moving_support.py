@@ -23,7 +23,7 @@ from replication.messages import Message, decode, encode_into
 from runtime.clock import ManualClock
 from topology.catalog.founding import bootstrap_catalog
 from topology.catalog.state_machine import CatalogState
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 from wire import catalog_pb2, data_pb2, replication_pb2
 from wire.levels import LEVEL
 

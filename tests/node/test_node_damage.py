@@ -25,7 +25,7 @@ from node.storage.damaged_store import (
 from node.storage.errors import StoreDamaged, StoreError
 from node.storage.rocks import RocksStore
 from replication.ports import Family
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 
 pytestmark = pytest.mark.integration
 

@@ -11,7 +11,7 @@ from node.machine.entries import ENCRYPTION_ENTRY_VERSION
 from topology.catalog.founding import bootstrap_catalog
 from topology.catalog.state_machine import CatalogState
 from topology.catalog.tables import CAPACITY_TABLE, SYSTEM_REGION, tables_of
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 from wire import catalog_pb2 as pb
 from wire import data_pb2
 from wire.levels import LEVEL, PURGE_ROUNDS_LEVEL

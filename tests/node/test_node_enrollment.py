@@ -19,7 +19,7 @@ from node.process.configuration import StartOptions, read_options
 from node.storage.identity import DataMismatch
 from node.storage.in_memory import MemoryStore
 from topology.placement.nodes import layout_of
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 from wire import catalog_pb2, data_pb2
 from wire.levels import LEVEL, MEMBERSHIP_LEVEL
 

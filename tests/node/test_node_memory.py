@@ -13,7 +13,8 @@ from replication.group import ReplicationSettings
 from replication.raft.truncation import RATIO_FOR_PRESENT_MAX
 from runtime.memory import MemoryBudget
 from simulation.scripted.quiet import FakeRouter, QuietCluster
-from topology.settings.cluster import MIB, load_settings
+from topology.settings.cluster import MIB
+from topology.settings.loader import load_settings
 from wire import data_pb2
 
 pytestmark = pytest.mark.unit

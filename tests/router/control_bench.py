@@ -26,7 +26,7 @@ from services.triggers.feature import TRIGGERS
 from topology.catalog.founding import bootstrap_catalog
 from topology.catalog.state_machine import CatalogState
 from topology.settings.capacity import CapacitySettings
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 from wire import catalog_pb2 as pb
 from wire import data_pb2
 from wire.levels import LEVEL

@@ -18,7 +18,7 @@ from runtime.tasks import TaskOwner
 from simulation.base.clock import DriftingClock
 from simulation.base.incarnation import Incarnation
 from simulation.base.world import World
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 from wire import data_pb2 as pb
 from wire.catalog_pb2 import Catalog
 from wire.http2.client import rpc_error

@@ -14,7 +14,7 @@ from runtime.clock import SystemClock
 from runtime.tasks import TaskOwner
 from server.core import build_core
 from services.archive.locations import stores_of
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 from wire import data_pb2
 
 pytestmark = pytest.mark.unit

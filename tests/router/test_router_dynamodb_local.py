@@ -4,7 +4,7 @@ import pytest
 from http_peer import Peer, post
 from signed_peer import BODY, SignedPeer, signed
 
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 
 pytestmark = pytest.mark.unit
 

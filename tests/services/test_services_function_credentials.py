@@ -7,8 +7,8 @@ from botocore.exceptions import ProfileNotFound
 from botocore.session import Session
 
 from services.triggers.programs import program_of
-from topology.settings.cluster import load_settings
 from topology.settings.functions import FunctionSettings
+from topology.settings.loader import load_settings
 
 pytestmark = pytest.mark.unit
 

@@ -21,8 +21,8 @@ from services.triggers.batches import DeliveryFailure
 from services.triggers.names import Names
 from services.triggers.processes import CREDENTIALS_MS, IDLE_S_MAX, ProcessLimit, ProcessPool
 from services.triggers.programs import program_of
-from topology.settings.cluster import load_settings
 from topology.settings.functions import FunctionSettings
+from topology.settings.loader import load_settings
 
 pytestmark = pytest.mark.integration
 

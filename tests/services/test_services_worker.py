@@ -15,7 +15,7 @@ from services.jobs.table import Job
 from services.jobs.worker import Worker
 from topology.catalog.streams import StreamIndex
 from topology.catalog.tables import NO_TABLES
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 
 pytestmark = pytest.mark.unit
 

@@ -17,7 +17,7 @@ from services.archive.locations import stores_of
 from services.archive.stores import StoreRefused
 from services.backups.schedule_api import change_schedule
 from simulation.base.loop import run_on
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 
 pytestmark = pytest.mark.simulation
 

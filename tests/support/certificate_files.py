@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from local.security.authority import Authority, PrivateKey, certificate_text, key_text, new_key
 from local.security.certificates import ensure_certificates
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 from wire.tls import Certificates
 from wire.tls_roles import role_uri
 

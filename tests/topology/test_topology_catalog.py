@@ -13,7 +13,8 @@ from topology.base.tunables import Name, effective_value
 from topology.catalog.founding import bootstrap_catalog
 from topology.catalog.state_machine import CatalogState
 from topology.placement.splits import ring_of
-from topology.settings.cluster import ClusterSettings, load_settings
+from topology.settings.cluster import ClusterSettings
+from topology.settings.loader import load_settings
 from wire import catalog_pb2 as pb
 
 pytestmark = pytest.mark.unit

@@ -3,7 +3,7 @@
 import pytest
 import yaml
 
-from topology.settings.cluster import SettingsError, load_settings
+from topology.settings.loader import SettingsError, load_settings
 
 pytestmark = pytest.mark.unit
 

@@ -7,7 +7,7 @@ import pytest
 from topology.catalog.founding import bootstrap_catalog
 from topology.catalog.state_machine import CatalogState
 from topology.placement.moves import is_assigned_to, wanted_replicas
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 from wire import catalog_pb2 as pb
 
 pytestmark = pytest.mark.unit

@@ -3,7 +3,8 @@
 import pytest
 
 from testbed.harness.settings import settings_text
-from topology.settings.cluster import ClusterSettings, SettingsError, load_settings
+from topology.settings.cluster import ClusterSettings
+from topology.settings.loader import SettingsError, load_settings
 
 pytestmark = pytest.mark.unit
 

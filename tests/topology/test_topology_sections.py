@@ -6,7 +6,7 @@ import pytest
 
 from chaos import scenario_loader
 from load import workload
-from topology.settings.cluster import load_settings
+from topology.settings.loader import load_settings
 from topology.settings.values import Section, coerce
 
 pytestmark = pytest.mark.unit

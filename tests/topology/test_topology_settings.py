@@ -9,8 +9,9 @@ from hypothesis import strategies as st
 
 from topology.settings.archive import ArchiveSettings, S3Settings
 from topology.settings.capacity import CapacitySettings
-from topology.settings.cluster import ClusterSettings, SettingsError, load_settings
+from topology.settings.cluster import ClusterSettings
 from topology.settings.dax import DaxSettings
+from topology.settings.loader import SettingsError, load_settings
 from topology.settings.partitions import SplitSettings
 from topology.settings.regions import RegionSettings
 from topology.settings.security import KmsSettings, SecuritySettings
