@@ -8,10 +8,9 @@ from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 
-from simulation.base.knobs import (
-    Encryption,
-    Knobs,
-    Load,
+from simulation.base.knobs import Encryption, Knobs, Load
+from simulation.base.log_events import captured_logs
+from simulation.base.sampling import (
     draw_knobs,
     with_backups,
     with_extra_loads,
@@ -19,7 +18,6 @@ from simulation.base.knobs import (
     with_throttling,
     with_transactions,
 )
-from simulation.base.log_events import captured_logs
 from simulation.base.scaled_limits import seed_limits
 from simulation.base.trace import Trace
 from simulation.base.world import Violation, World

@@ -7,7 +7,8 @@ from collections.abc import Collection
 from functools import partial
 from itertools import product
 
-from simulation.base.knobs import Encryption, with_cache_misses
+from simulation.base.knobs import Encryption
+from simulation.base.sampling import with_cache_misses
 from simulation.base.situations import GROUP_STOPPED, PAIR_BROKEN
 from simulation.base.trace import Trace
 from simulation.base.world import World

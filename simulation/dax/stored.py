@@ -16,7 +16,8 @@ from dax.cache.record import StoredRecord
 from dax.operations.router_tables import RouterTables
 from dynamo.records import record_json
 from dynamo.values import Item
-from simulation.base.knobs import ROUTERS, Knobs, draw_knobs, with_extra_loads
+from simulation.base.knobs import ROUTERS, Knobs
+from simulation.base.sampling import draw_knobs, with_extra_loads
 from simulation.base.world import World
 from simulation.cluster.client import ClientResponse, RequestOutcome
 from simulation.cluster.router import REGION, RouterProcess

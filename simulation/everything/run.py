@@ -14,8 +14,9 @@ from typing import Any
 from runtime.json_type import Json
 from services.jobs.kinds import Kind
 from services.triggers.specs import MAPPING
-from simulation.base.knobs import ROUTERS, IndexLimits, Knobs, draw_knobs, with_backups, with_expiry
+from simulation.base.knobs import ROUTERS, IndexLimits, Knobs
 from simulation.base.loop import run_on
+from simulation.base.sampling import draw_knobs, with_backups, with_expiry
 from simulation.base.table import from_item, key_item
 from simulation.base.trace import Trace
 from simulation.base.world import World

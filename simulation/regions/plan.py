@@ -6,7 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from simulation.base.knobs import Fault, IndexLimits, Knobs, draw_knobs, with_extra_loads
+from simulation.base.knobs import Fault, IndexLimits, Knobs
+from simulation.base.sampling import draw_knobs, with_extra_loads
 from simulation.cluster.assembly import GRPC_PORTS
 from topology.settings.cluster import DAY_MS, StreamSettings
 from topology.settings.regions import OtherRegion, RegionSettings

@@ -3,7 +3,8 @@
 import random
 
 from simulation.base.index_rows import schema_of
-from simulation.base.knobs import Knobs, with_operators
+from simulation.base.knobs import Knobs
+from simulation.base.sampling import with_operators
 from simulation.base.table import TABLE_KEY
 from simulation.base.world import Action, Violation, World
 from simulation.cluster.assembly import Cluster

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 import structlog
 
-from simulation.base import knobs
+from simulation.base import sampling
 
 sys.path.insert(0, str(Path(__file__).parent))
 
@@ -30,10 +30,10 @@ def _silence_logs() -> Iterator[None]:
 @pytest.fixture
 def fixed_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
     """Turn off node changes, splits and extra workloads, for tests that rely on the events of a particular seed."""
-    monkeypatch.setattr(knobs, "_NODE_CHANGES_PROBABILITY", 0.0)
-    monkeypatch.setattr(knobs, "_SPLITS_PROBABILITY", 0.0)
-    monkeypatch.setattr(knobs, "_EXTRA_LOADS_PROBABILITY", 0.0)
-    monkeypatch.setattr(knobs, "_VECTOR_REMAINDERS", ())
+    monkeypatch.setattr(sampling, "_NODE_CHANGES_PROBABILITY", 0.0)
+    monkeypatch.setattr(sampling, "_SPLITS_PROBABILITY", 0.0)
+    monkeypatch.setattr(sampling, "_EXTRA_LOADS_PROBABILITY", 0.0)
+    monkeypatch.setattr(sampling, "_VECTOR_REMAINDERS", ())
 
 
 @pytest.fixture

@@ -14,8 +14,9 @@ import pytest
 
 from router.routing.state import RoutingState
 from simulation import run
-from simulation.base import cache_misses, knobs
-from simulation.base.knobs import Fault, Knobs, Load, draw_knobs
+from simulation.base import cache_misses, sampling
+from simulation.base.knobs import Fault, Knobs, Load
+from simulation.base.sampling import draw_knobs
 from simulation.run import run_seed
 from simulation.workloads import last_phase
 from wire import data_pb2
@@ -85,14 +86,14 @@ class Defect:
 
     def shape_clusters(self, patch: Patch) -> None:
         """Make the following runs short and busy, with this case's workloads, faults and knobs."""
-        patch.setattr(knobs, "_DENSE_PROBABILITY", 1.0)
-        patch.setattr(knobs, "_NODE_CHANGES_PROBABILITY", 0.0)
-        patch.setattr(knobs, "_SPLITS_PROBABILITY", 0.0)
-        patch.setattr(knobs, "_EXTRA_LOADS_PROBABILITY", 0.0)
+        patch.setattr(sampling, "_DENSE_PROBABILITY", 1.0)
+        patch.setattr(sampling, "_NODE_CHANGES_PROBABILITY", 0.0)
+        patch.setattr(sampling, "_SPLITS_PROBABILITY", 0.0)
+        patch.setattr(sampling, "_EXTRA_LOADS_PROBABILITY", 0.0)
         patch.setattr(cache_misses, "_HANG_PROBABILITY", 0.0)
         patch.setattr(last_phase, "_PROBABILITY", 0.0)
-        patch.setattr(knobs, "_VECTOR_REMAINDERS", ())
-        patch.setattr(knobs, "_ENCRYPTED_REMAINDERS", ())
+        patch.setattr(sampling, "_VECTOR_REMAINDERS", ())
+        patch.setattr(sampling, "_ENCRYPTED_REMAINDERS", ())
         patch.setattr(run, "draw_knobs", lambda randomness: self._shaped(draw_knobs(randomness)))
         self.prepare(patch)
 

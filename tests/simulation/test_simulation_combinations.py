@@ -6,7 +6,8 @@ from itertools import combinations, product
 import pytest
 
 from simulation.base import dax_plan
-from simulation.base.knobs import CORE_FAULTS, Encryption, Fault, Knobs, Load, with_operators
+from simulation.base.knobs import Encryption, Fault, Knobs, Load
+from simulation.base.sampling import CORE_FAULTS, with_operators
 from simulation.base.world import World
 from simulation.batch.kinds import MIXED, kind_of
 from simulation.dax.stored import draw_storage

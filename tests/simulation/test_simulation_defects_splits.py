@@ -22,7 +22,8 @@ from replication.log.marks import clear_mark
 from router.routing.partition_map import PartitionMap
 from router.routing.pending import Pending
 from router.routing.state import RoutingState
-from simulation.base.knobs import ROUTERS, Fault, IndexLimits, Load, draw_knobs, with_splits
+from simulation.base.knobs import ROUTERS, Fault, IndexLimits, Load
+from simulation.base.sampling import draw_knobs, with_splits
 from simulation.run import run_seed
 from simulation.workloads.registers import Registers
 from topology.placement.moves import find

@@ -13,7 +13,8 @@ from node.encryption.areas import END
 from node.encryption.rows import RowCipher
 from node.storage import keyspace
 from replication.ports import Family
-from simulation.base.knobs import Encryption, draw_knobs, with_encryption
+from simulation.base.knobs import Encryption
+from simulation.base.sampling import draw_knobs, with_encryption
 from simulation.base.table import TABLE_KEY, key_item, to_item
 from simulation.base.world import Violation, World
 from simulation.run import run_seed

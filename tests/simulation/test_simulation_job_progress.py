@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from server.features import job_kinds
-from simulation.base.knobs import draw_knobs
+from simulation.base.sampling import draw_knobs
 from simulation.cluster.assembly import cluster_settings
 from simulation.liveness.rows import rows
 from simulation.liveness.stalls import Sample, Stalls

@@ -9,8 +9,9 @@ from defect_support import Defect, Patch, assert_detected, name_of
 from node.hosting import node_directory
 from node.membership import planner
 from simulation import run
-from simulation.base.knobs import Fault, NodeChange, draw_knobs, with_node_changes
+from simulation.base.knobs import Fault, NodeChange
 from simulation.base.log_events import captured_logs
+from simulation.base.sampling import draw_knobs, with_node_changes
 from simulation.base.scaled_limits import seed_limits
 from simulation.base.world import World
 from simulation.faults.node_changes import run_while_shrinking

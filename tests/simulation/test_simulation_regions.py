@@ -6,7 +6,7 @@ import pytest
 
 from services.global_tables import horizon
 from services.global_tables.lifecycle import Membership
-from simulation.base import knobs
+from simulation.base import sampling
 from simulation.regions import run
 from simulation.report import Report
 from simulation.run import run_seed
@@ -37,7 +37,7 @@ def test_writes_lost_by_abandoning_a_region_too_early_are_detected(monkeypatch: 
     """The defect: a region is abandoned if each replica has failed to reach it at some time in the past."""
     # Without a fault phase, this seed only adds two replicas, and removes one while the links heal.
     monkeypatch.setattr(run, "FAULTS_S", 0.0)
-    monkeypatch.setattr(knobs, "_EXTRA_LOADS_PROBABILITY", 0.0)
+    monkeypatch.setattr(sampling, "_EXTRA_LOADS_PROBABILITY", 0.0)
     control = run_seed(56, only="regions", splits=False)
     assert (control.violation, control.of_kind["removed_healing"]) == ("", 1)
     monkeypatch.setattr(Membership, "_are_leavers_unreached", lambda _self, _group: True)

@@ -9,8 +9,9 @@ from dataclasses import replace
 import pytest
 
 from simulation.__main__ import explain
-from simulation.base.knobs import Load, draw_knobs
+from simulation.base.knobs import Load
 from simulation.base.log_events import captured_logs
+from simulation.base.sampling import draw_knobs
 from simulation.base.scaled_limits import seed_limits
 from simulation.base.trace import Trace
 from simulation.base.world import World
