@@ -14,6 +14,7 @@ from simulation.base.knobs import ROUTERS, ZONES, Encryption, Knobs
 from simulation.base.world import World
 from simulation.cluster.client import Clients
 from simulation.cluster.held_reports import HeldReports
+from simulation.cluster.machine import CLUSTER_ID, Machine, newest_catalog
 from simulation.cluster.objects import MemoryObjectStore
 from simulation.cluster.placement_checks import (
     CatalogChecks,
@@ -22,7 +23,7 @@ from simulation.cluster.placement_checks import (
     pending_replica_changes,
     stale_node_list,
 )
-from simulation.cluster.process import CLUSTER_ID, Machine, Process, newest_catalog
+from simulation.cluster.process import Process
 from simulation.cluster.router import RouterMachine
 from simulation.cluster.services import NodeServices
 from simulation.liveness.watcher import ProgressWatcher

@@ -10,7 +10,8 @@ from node.hosting.host import NodeHost
 from node.hosting.node_directory import stored_nodes
 from replication.log.group_records import stored_groups
 from simulation.base.world import World
-from simulation.cluster.process import Machine, Process
+from simulation.cluster.machine import Machine
+from simulation.cluster.process import Process
 from simulation.safety.split_ranges import pending_range_work, stray_record
 from topology.placement import nodes
 from topology.placement.assignment import REPLICAS

@@ -27,8 +27,8 @@ from simulation.base.incarnation import Incarnation
 from simulation.base.knobs import Encryption, Knobs
 from simulation.base.loop import VirtualLoop
 from simulation.base.world import World
+from simulation.cluster.machine import RESTART_S
 from simulation.cluster.objects import MemoryObjectStore
-from simulation.cluster.process import RESTART_S
 from simulation.network.pipes import Pipes
 from topology.settings.cluster import ClusterSettings
 from wire.catalog_pb2 import Catalog

@@ -5,7 +5,8 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from simulation.cluster.assembly import Cluster
-from simulation.cluster.process import Machine, Process
+from simulation.cluster.machine import Machine
+from simulation.cluster.process import Process
 
 _TURNS_MAX = 3
 # Less than 1, because a move or a recovery that is hit every time might never get past its event.

@@ -8,7 +8,7 @@ import random
 
 from node.membership.founding import stored_directories
 from simulation.cluster.assembly import Cluster
-from simulation.cluster.process import Machine
+from simulation.cluster.machine import Machine
 from simulation.safety.checks import Checks
 
 

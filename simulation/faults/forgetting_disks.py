@@ -8,7 +8,7 @@ import random
 
 from simulation.cluster.assembly import Cluster
 from simulation.cluster.disk import SimulatedStore
-from simulation.cluster.process import Machine
+from simulation.cluster.machine import Machine
 from simulation.safety.disk_contents import DiskContents
 from simulation.safety.recoverable import Disks, can_recover, groups_on, memberships_on
 

@@ -9,7 +9,7 @@ from simulation.base.knobs import ROUTERS, ZONES, Fault
 from simulation.base.situations import MINORITY_BROKEN
 from simulation.base.world import World
 from simulation.cluster.assembly import Cluster
-from simulation.cluster.process import Machine
+from simulation.cluster.machine import Machine
 from simulation.cluster.router import RouterMachine
 from simulation.faults.aimed import AimedFaults
 from simulation.faults.emptied_disks import empty_founders

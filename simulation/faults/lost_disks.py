@@ -8,7 +8,7 @@ import random
 
 from simulation.base.knobs import Fault, Knobs
 from simulation.base.world import World
-from simulation.cluster.process import Machine
+from simulation.cluster.machine import Machine
 from simulation.network.peers import Network
 from topology.placement.assignment import REPLICAS
 from topology.placement.moves import is_assigned_to

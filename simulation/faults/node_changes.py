@@ -14,8 +14,8 @@ from node.membership.joining import join
 from simulation.base.knobs import ROUTERS, ZONES, NodeChange
 from simulation.base.world import World
 from simulation.cluster.assembly import Cluster
+from simulation.cluster.machine import CLUSTER_ID
 from simulation.cluster.placement_checks import pending_node_changes
-from simulation.cluster.process import CLUSTER_ID
 from simulation.faults.moves import Operator
 from topology.placement import nodes
 from wire import catalog_pb2 as pb

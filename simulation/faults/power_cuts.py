@@ -10,7 +10,8 @@ from functools import partial
 from typing import Any
 
 from simulation.cluster.assembly import Cluster
-from simulation.cluster.process import Machine, Process
+from simulation.cluster.machine import Machine
+from simulation.cluster.process import Process
 
 # Limits of the time for which writes have not reached the disk, and ranges of the delay before a restart.
 _UNWRITTEN_S = (0.05, 0.5, 3.0)

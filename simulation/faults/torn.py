@@ -7,7 +7,7 @@ leaders that take over the transaction.
 import random
 
 from simulation.base.world import World
-from simulation.cluster.process import Machine
+from simulation.cluster.machine import Machine
 from simulation.cluster.router import RouterMachine
 from simulation.safety.transactions import TransactionChecks, leaders_of
 

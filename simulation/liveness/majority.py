@@ -14,7 +14,8 @@ from itertools import permutations
 from replication.group import ReplicationSettings
 from replication.membership import Membership
 from simulation.cluster.assembly import Cluster
-from simulation.cluster.process import DRAIN_S, RESTART_S, Machine
+from simulation.cluster.machine import RESTART_S, Machine
+from simulation.cluster.process import DRAIN_S
 from simulation.network.peers import HELLO_TIMEOUT_S, NOTICED_LATE_S
 from simulation.safety.disk_contents import DiskContents
 from simulation.safety.quorums import has_majorities

@@ -14,7 +14,8 @@ from node.machine.state import PartitionState
 from replication.raft.replica import RaftReplica
 from runtime.latency import HOLD_S
 from services.jobs.table import Job, _job
-from simulation.cluster.process import Machine, Process
+from simulation.cluster.machine import Machine
+from simulation.cluster.process import Process
 from simulation.network.peers import HELLO_TIMEOUT_S
 from simulation.safety.quorums import has_majorities
 from simulation.safety.transactions import commit_delay_s, leaders_of

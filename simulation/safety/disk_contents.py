@@ -13,7 +13,7 @@ from runtime.root_key import RootKey
 from runtime.secret_files import MemorySecretFile
 
 if TYPE_CHECKING:
-    from simulation.cluster.process import Machine
+    from simulation.cluster.machine import Machine
 
 
 class _NoHost:

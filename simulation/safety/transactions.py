@@ -16,7 +16,8 @@ from wire import data_pb2, log_pb2
 
 if TYPE_CHECKING:
     from node.hosting.replica import Replica
-    from simulation.cluster.process import Machine, Process
+    from simulation.cluster.machine import Machine
+    from simulation.cluster.process import Process
     from simulation.network.peers import Network
 
 # How long items may stay locked at pace 1 while all participants are reachable. Leaders start to query each other after

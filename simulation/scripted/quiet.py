@@ -7,7 +7,8 @@ from replication.group import ReplicationSettings
 from simulation.base.knobs import Knobs
 from simulation.base.table import GROUPS, NODES, simulated_catalog
 from simulation.base.world import World
-from simulation.cluster.process import Machine, Process
+from simulation.cluster.machine import Machine
+from simulation.cluster.process import Process
 from simulation.cluster.session import SimulatedSession
 from simulation.network.peers import Network
 from simulation.safety.checks import Checks

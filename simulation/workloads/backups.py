@@ -19,7 +19,7 @@ from services.archive.stores import StoreUnavailable
 from simulation.base.index_rows import differences_in, schema_of
 from simulation.base.table import key_item
 from simulation.cluster.client import ClientResponse, RequestOutcome
-from simulation.cluster.process import newest_catalog
+from simulation.cluster.machine import newest_catalog
 from simulation.safety.replay import LogReplay
 from simulation.workloads.base import key_schema, table_shape
 from simulation.workloads.transfers import TOTAL, Account, Transfers, balance_of

@@ -14,8 +14,9 @@ from node.machine.state import PartitionState
 from simulation.base.knobs import ROUTERS, Fault, Knobs
 from simulation.base.world import World
 from simulation.cluster.client import ClientResponse, Clients, RequestOutcome
+from simulation.cluster.machine import Machine
 from simulation.cluster.objects import MemoryObjectStore
-from simulation.cluster.process import Machine, Process
+from simulation.cluster.process import Process
 from simulation.safety.checks import Checks
 from testbed.histories.linearizability import Verdict, check_linearizability
 from testbed.histories.records import Call

@@ -15,7 +15,7 @@ from dynamo.streams.names import partition_of
 from runtime.json_type import Json
 from simulation.base.knobs import ROUTERS, Fault
 from simulation.cluster.client import ClientResponse, RequestOutcome
-from simulation.cluster.process import newest_catalog
+from simulation.cluster.machine import newest_catalog
 from simulation.workloads.base import Workload, WorkloadContext, concurrently
 from testbed.histories import records
 from testbed.histories.stream_consumer import StreamConsumer

@@ -12,7 +12,7 @@ from typing import Any
 from node.storage import keyspace
 from replication.ports import Family
 from simulation.cluster.client import ClientResponse, RequestOutcome
-from simulation.cluster.process import newest_catalog
+from simulation.cluster.machine import newest_catalog
 from simulation.workloads.base import Workload, is_active, key_schema, table_shape
 from testbed.histories.records import Action, Call
 from wire import catalog_pb2

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from simulation.base.index_rows import differences_in
 from simulation.base.knobs import ROUTERS
 from simulation.cluster.client import ClientResponse, RequestOutcome
-from simulation.cluster.process import newest_catalog
+from simulation.cluster.machine import newest_catalog
 from simulation.workloads.base import Workload, concurrently, key_schema
 from testbed.histories.transactions import Transaction, check_transactions
 

@@ -7,7 +7,8 @@ from node.storage import keyspace
 from replication.group import ReplicationSettings
 from replication.raft.replica import RaftReplica
 from simulation.base.table import GROUPS
-from simulation.cluster.process import Machine, Process
+from simulation.cluster.machine import Machine
+from simulation.cluster.process import Process
 from simulation.scripted.quiet import QuietCluster
 from wire import data_pb2
 

@@ -15,7 +15,7 @@ from replication.raft.engine import Engine
 from replication.raft.members import Members
 from replication.raft.replica import RaftReplica
 from replication.raft.replicator import Replicator
-from simulation.cluster import process
+from simulation.cluster import machine
 from simulation.run import run_seed
 from topology.base.quorum import is_quorum
 from topology.base.ring import PARTITIONS_MAX
@@ -123,7 +123,7 @@ def campaign_only_once(patch):
 
 
 def ignore_the_boot_id(patch):
-    patch.setattr(process, "has_lost_power", lambda store, boot_id: False)
+    patch.setattr(machine, "has_lost_power", lambda store, boot_id: False)
 
 
 def trust_terms_alone(patch):

@@ -9,7 +9,7 @@ from node.hosting.node_directory import store_nodes
 from node.membership.joining import join
 from node.monitoring.transaction_report import open_votes
 from simulation.base.world import Violation
-from simulation.cluster.process import CLUSTER_ID
+from simulation.cluster.machine import CLUSTER_ID
 from topology.placement.nodes import held_by
 from topology.settings.cluster import MembershipSettings
 from wire import catalog_pb2

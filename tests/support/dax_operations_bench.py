@@ -36,7 +36,7 @@ from services.jobs.client import AwaitedCall
 from simulation.base.loop import run_on
 from simulation.base.world import World
 from simulation.cluster.assembly import Cluster
-from simulation.cluster.process import CLUSTER_ID
+from simulation.cluster.machine import CLUSTER_ID
 from simulation.cluster.router import REGION
 from simulation.scripted.quiet import quiet_knobs
 from topology.settings.dax import DaxSettings, built_in_cache_nodes
