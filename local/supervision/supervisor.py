@@ -27,23 +27,28 @@ from local.security.root_key import copy_path, key_path, remember_key_path, requ
 from local.status.cluster_status import ClusterStatus, collect
 from local.status.member_discovery import Surveyor
 from local.supervision.children import Children, allow_many_children
-from local.supervision.leader_waits import await_leaders, await_preferred_leaders
 from local.supervision.spawning import Launcher
+from local.supervision.waits import (
+    Echo,
+    await_cache_nodes,
+    await_leaders,
+    await_nodes,
+    await_preferred_leaders,
+    await_routers,
+)
 from runtime.clock import SystemClock
 from runtime.files import free_bytes, is_empty
 from runtime.root_key import COPY_VARIABLE
 from runtime.root_key import VARIABLE as ROOT_KEY_VARIABLE
 from topology.settings.certificates import operator_certificates
 from topology.settings.cluster import ClusterSettings, NodeSettings
-from topology.status.lost_writes import awaiting_founders, recovery_problems
+from topology.status.lost_writes import recovery_problems
 
 START_TIMEOUT_S = 60.0
 POLL_INTERVAL_S = 0.04
 # How often a foreground supervisor checks for processes from `trizone start`. Exits are noticed immediately.
 WATCH_INTERVAL_S = 1.0
 LOG_LINES_SHOWN = 12
-
-Echo = Callable[[str], None]
 
 
 class Supervisor:
@@ -179,7 +184,12 @@ class Supervisor:
         with NodeProbe(nodes, self._folder.cluster_id(), self._certificates) as probe:
             self._start_missing(names, started, *options)
             self._launcher.prepare(next_role)
-            self._await_nodes(probe, started, deadline)
+            await_nodes(
+                lambda: [response for response in probe.query() if response.node_id in self.node_names],
+                self.running,
+                partial(self._pause, started, deadline),
+                self._echo,
+            )
 
     def _start_missing(self, names: Sequence[str], started: list[ProcessRecord], *options: str) -> None:
         for name in names:
@@ -255,23 +265,6 @@ class Supervisor:
         finally:
             os.close(ready)
 
-    def _await_nodes(self, probe: NodeProbe, started: Sequence[ProcessRecord], deadline: float) -> None:
-        silent: dict[str, str] | None = None
-        while silent is None or silent:
-            before = silent
-            responses = [response for response in probe.query() if response.node_id in self.node_names]
-            silent = {response.node_id: response.reason for response in responses if response.status is None}
-            awaited = {one.node_id: one.status.awaited_founders for one in responses if one.status is not None}
-            waits = {name: awaiting_founders(name, others).text for name, others in awaited.items() if others}
-            # An empty founder is not waited for if it needs a node that nobody has started here.
-            silent |= {name: waits[name] for name in waits if self.running().issuperset(awaited[name])}
-            for name in awaited:
-                if name not in silent and (before is None or name in before):
-                    self._echo(waits.get(name, f"node {name} is up"))
-            if silent:
-                missing = ", ".join(f"node {name}: {reason}" for name, reason in silent.items())
-                self._pause(started, deadline, missing)
-
     def _await_leaders(self, started: Sequence[ProcessRecord], deadline: float, *, is_new: bool) -> None:
         surveyor, problems = Surveyor(self._folder), list[str]()
 
@@ -288,31 +281,22 @@ class Supervisor:
     def _await_routers(
         self, started: Sequence[ProcessRecord], deadline: float, names: Sequence[str] | None = None
     ) -> None:
-        waiting = [router for router in self._settings.routers if names is None or router.id in names]
-        while waiting:
-            responses = query_routers(waiting, self._folder.cluster_id(), certificates=self._certificates)
-            ready = {response.router_id: response for response in responses}
-            for router in waiting:
-                if ready[router.id].ready:
-                    sdk = f" (SDK: {router.grpc_address})" if router.grpc_address else ""
-                    self._echo(f"router {router.id} is serving {self._settings.endpoint_of(router)}{sdk}")
-            waiting = [router for router in waiting if not ready[router.id].ready]
-            if waiting:
-                missing = ", ".join(f"router {router.id}: {ready[router.id].reason}" for router in waiting)
-                self._pause(started, deadline, missing)
+        await_routers(
+            self._settings,
+            [router for router in self._settings.routers if names is None or router.id in names],
+            lambda routers: query_routers(routers, self._folder.cluster_id(), certificates=self._certificates),
+            partial(self._pause, started, deadline),
+            self._echo,
+        )
 
     def _await_cache_nodes(self, started: Sequence[ProcessRecord], deadline: float, names: Collection[str]) -> None:
-        """Wait until the cache nodes among `names` are ready."""
-        waiting = [node for node in self._settings.dax.nodes if node.id in names]
-        while waiting:
-            responses = query_cache_nodes(waiting, self._folder.cluster_id(), self._certificates)
-            problems = {response.node_id: response.problem for response in responses if response.problem}
-            for node in waiting:
-                if node.id not in problems:
-                    self._echo(f"cache node {node.id} is serving {self._settings.dax_endpoint_of(node)}")
-            waiting = [node for node in waiting if node.id in problems]
-            if waiting:
-                self._pause(started, deadline, ", ".join(f"cache node {name}: {why}" for name, why in problems.items()))
+        await_cache_nodes(
+            self._settings,
+            [node for node in self._settings.dax.nodes if node.id in names],
+            lambda nodes: query_cache_nodes(nodes, self._folder.cluster_id(), self._certificates),
+            partial(self._pause, started, deadline),
+            self._echo,
+        )
 
     def _pause(self, started: Sequence[ProcessRecord], deadline: float, missing: str) -> None:
         """Wait for one poll interval. Raises if a started process exits, a stop signal arrives or time runs out."""

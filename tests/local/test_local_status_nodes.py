@@ -22,7 +22,7 @@ from local.data_dir.folder import ClusterFolder
 from local.status.cluster_status import ClusterStatus, collect
 from local.status.member_discovery import Surveyor
 from local.status.text import advice_lines, move_lines, next_lines, process_table, summary
-from local.supervision.leader_waits import HAND_OVER_TIMEOUT_S, await_preferred_leaders
+from local.supervision.waits import HAND_OVER_TIMEOUT_S, await_preferred_leaders
 from router.routing.partition_map import PartitionMap
 from runtime.clock import ManualClock
 from topology.catalog.founding import bootstrap_catalog
