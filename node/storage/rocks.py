@@ -158,11 +158,13 @@ class RocksStore(_RocksReader):
         self._folder = folder
         self.on_damage = lambda _: None
         self._largest_slots = slots or FlushSlots(memtable_bytes)
-        self._wall_ms, self._flush_drive = wall_ms, flush_drive
+        self._wall_ms = wall_ms
+        self._flush_drive = flush_drive
         # Bytes written to the log since the last flush, and since the store was opened.
         self._unflushed_bytes = self.written_bytes = 0
         self._flush: threading.Thread | None = None
-        self._large_from_bytes, self._is_large = _FILES_OF_LARGE_STORE * memtable_bytes, False
+        self._large_from_bytes = _FILES_OF_LARGE_STORE * memtable_bytes
+        self._is_large = False
         if damage := _silent_damage(folder):
             raise StoreDamaged(damage)
         cache = rocksdict.Cache(block_cache_bytes)

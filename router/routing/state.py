@@ -52,8 +52,9 @@ class RoutingState:
         self._streams = streams
         self._own_az = own_az
         self._in_flight_max = in_flight_max
+        self._replica_delay_ms = replica_delay_ms
         # A replica delay is meant to produce stale reads, so avoid the leader, which is never stale.
-        self._replica_delay_ms, self._avoids_leaders = replica_delay_ms, replica_delay_ms > 0
+        self._avoids_leaders = replica_delay_ms > 0
         self._prefers_leaders = False
         self._next_id = next_id
         self._routes: dict[int, Route] = {}

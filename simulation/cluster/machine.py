@@ -85,7 +85,8 @@ class Machine:
         # When the latest slow or hung disk operation ends.
         self.stalled_until = -math.inf
         self.slow_sync_s = SLOW_SYNC_S
-        self.crashes = self._boots = 0
+        self.crashes = 0
+        self._boots = 0
         # No run reads the copy of a store with a diverged replica, so only its name exists.
         self.keep_copy: Callable[[], str] | None = lambda: f"{node_id}.damaged"
         self.on_start: list[Callable[[Process], None]] = []
@@ -234,7 +235,8 @@ class Machine:
 
     def slow_down_syncs(self, seconds: float, delay_s: float) -> None:
         """Make every sync that starts within `seconds` take `delay_s`."""
-        self.slow_syncs_until, self.slow_sync_s = self.world.now + seconds, (delay_s, delay_s)
+        self.slow_syncs_until = self.world.now + seconds
+        self.slow_sync_s = (delay_s, delay_s)
 
     @property
     def sync_delay_s(self) -> float:
