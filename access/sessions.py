@@ -1,7 +1,7 @@
 """Temporary credentials. The session token contains the whole session, encrypted, so every router can verify it.
 
 Invariant: a token names a role or an access key, never its policies. A change of the access file therefore applies to
-existing sessions. Older routers reject tokens with unknown fields, so unused fields are omitted.
+existing sessions.
 """
 
 import secrets
@@ -67,14 +67,14 @@ def _members_of(grant: Grant) -> dict[str, Any]:
     members = {name: value for name, value in asdict(grant).items() if value != {}}
     issued_ms = members.pop("issued_ms")
     if grant.role:
-        # Older routers ignore this member in the session of a role, so they still accept the token.
+        # The session of a role has no parent key, so this member carries its issue time.
         members["parent_check"] = str(issued_ms or "")
     return members
 
 
 def _grant_of(members: dict[str, Any]) -> Grant:
     if members["role"]:
-        # Tokens from older routers have no issue time. Assume the earliest possible, so that revocations apply.
+        # A token from an earlier release may have no issue time. Assume the earliest, so that revocations apply.
         issued_ms = int(members.pop("parent_check") or members["expires_ms"] - SESSION_S_MAX * 1000)
         return Grant(**members, issued_ms=issued_ms)
     return Grant(**members)

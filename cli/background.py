@@ -27,7 +27,7 @@ def background_warnings(
     try:
         api = ConsoleApi(settings, router, cluster_id, REPORT_TIMEOUT_S)
     except NoResponse, Refused:
-        # The router is an older version, or its admin port is not reachable from this machine.
+        # The router's admin port is not reachable from this machine.
         return {}
     now_ms = SystemClock().wall_ms()
     readers: dict[str, Callable[[Json], list[str]]] = {

@@ -53,9 +53,7 @@ def keys(
     Example: trizone keys Orders
     Example: trizone keys Orders --index ByStatus --since 1h --top 20
     """
-    # Routers of older versions accept only one index.
-    index = indexes[0] if indexes and len(indexes) == 1 else indexes
-    request = {"table": table, "index": index, "since_s": _seconds(since), "top": top}
+    request = {"table": table, "index": indexes, "since_s": _seconds(since), "top": top}
     folder = ClusterFolder(data)
     if regions := folder.regions():
         if region and region not in regions:

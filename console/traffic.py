@@ -16,7 +16,7 @@ from router.counts import LATENCY_BOUNDS_S, Counts
 # For each operation: the number of responses in each latency bucket (the last is unbounded), then the error count.
 Counters = dict[str, list[int]]
 _BUCKETS = len(LATENCY_BOUNDS_S) + 1
-# Throttled requests are sent as the error count of an extra entry, because older routers accept no other shape.
+# Throttled requests are sent as the error count of an extra entry, so that all entries have the same shape.
 _THROTTLED = " (throttled)"
 
 

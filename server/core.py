@@ -60,7 +60,7 @@ def _request_budget(memory_bytes: int) -> MemoryBudget:
 
 def region_hello(settings: ClusterSettings, cluster_id: str) -> RegionHello:
     """Return the greeting that identifies a process of this cluster to the routers of other regions."""
-    # Put the account into the token, because older routers compare only the token.
+    # The token includes the account, so that a router of another account refuses it.
     token = settings.regions.token and qualified(settings.regions.token, settings.account_id)
     return RegionHello(token=token, cluster_id=cluster_id)
 

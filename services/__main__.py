@@ -1,6 +1,6 @@
 """The worker's entry point: `python -m services DATA_FOLDER ROUTER_ID`.
 
-This name must stay, because during an upgrade the routers of older releases start their worker with it.
+This name must stay, because during an upgrade the routers of the previous release start their worker with it.
 """
 
 import sys

@@ -53,7 +53,7 @@ def _row(survey: Survey, node: NodeSettings) -> NodeRow:
     layout, status = survey.layout, survey.statuses.get(node.id)
     held = status.replicas if status is not None else ()
     if not layout.nodes:
-        # Older versions report no layout, and their nodes never change.
+        # No node that responds has a catalog yet.
         state, replicas = "active", len(held)
     else:
         listed = nodes.find(layout, node.id)

@@ -127,7 +127,7 @@ def list_streams(region: RegionOption = "", data: DataOption = DEFAULT_FOLDER, a
     survey = Surveyor(folder).poll()
     nodes = list(survey.statuses.values())
     replicas = best_replicas(nodes)
-    # Older versions report no layout.
+    # The layout is empty if no node responds.
     partitions = len(data_partitions(survey.layout)) or settings.partitions.count
     api = StreamsApi(settings, region, folder.commands)
     rows = [

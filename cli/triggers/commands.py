@@ -264,7 +264,7 @@ def _age(age_ms: int) -> str:
 
 
 def _with_age(text: str, row: Json) -> str:
-    """Append the error's age to its text. Routers of older versions do not report the age."""
+    """Append the age of the last error, if there has been one, to its text."""
     age_ms = row.get("last_error_age_ms")
     return text if age_ms is None else f"{text} ({_age(age_ms)})"
 

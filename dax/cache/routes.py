@@ -1,8 +1,7 @@
 """Chooses a replica's route to the leader, which is direct or through one other replica, and relays such routes.
 
-A probe is a link that begins with a ping instead of a hello. The leader responds and closes it, and an older leader
-only closes it. Invariant: a relay keeps the order of messages and ends both halves together, so a relayed link is an
-ordinary Link to both ends.
+A probe is a link that begins with a ping instead of a hello. The leader responds and closes it. Invariant: a relay
+keeps the order of messages and ends both halves together, so a relayed link is an ordinary Link to both ends.
 """
 
 import asyncio

@@ -42,8 +42,7 @@ def advance(api: Api, *, replaces: bool) -> str:
 
 def _update_budget(api: Api, needed: int) -> None:
     budget = api.find(NODE_BUDGET)
-    # The files of earlier versions set maxUnavailable, which excludes minAvailable.
-    if budget and "maxUnavailable" not in budget["spec"] and budget["spec"].get("minAvailable") != needed:
+    if budget and budget["spec"].get("minAvailable") != needed:
         api.request("PUT", NODE_BUDGET, budget | {"spec": budget["spec"] | {"minAvailable": needed}})
 
 

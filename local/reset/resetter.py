@@ -75,8 +75,7 @@ class _Cluster:
 
     def reset(self, request: Json) -> Json:
         kept, self.kept = self.kept, []
-        # The routers of older versions refuse `kept`.
-        response = self._post("reset", request | {"kept": kept} if kept else request)
+        response = self._post("reset", request | {"kept": kept})
         self.kept, self.is_emptiable = response.get("emptied", []), True
         return response
 
@@ -208,7 +207,7 @@ class Resetter:
         for _ in range(PASSES_MAX):
             latest = [cluster.reset(request) for cluster in self._clusters]
             responses += latest
-            if len(latest) == 1 or all(len(one["tables"]) == len(one.get("emptied", ())) for one in latest):
+            if len(latest) == 1 or all(len(one["tables"]) == len(one["emptied"]) for one in latest):
                 break
         return responses
 

@@ -93,7 +93,7 @@ def _choose_leaders(wanted: ClusterSettings, cores: int) -> Literal["spread", "o
 
 
 def _with_stored_router_azs(wanted: ClusterSettings, previous: ClusterSettings) -> ClusterSettings:
-    """A router whose `az` is omitted stays where it was. Older versions, which require an AZ, can then still start."""
+    """A router whose `az` is omitted stays where it was."""
     stored = previous.routing_zones
     routers = tuple(
         router if "az" in router.model_fields_set else router.model_copy(update={"az": stored.get(router.id, "")})

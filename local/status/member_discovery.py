@@ -27,7 +27,7 @@ BUSY_TIMEOUT_S = 5.0
 class Survey:
     """The newest layout that a node has reported, and the latest response of each member."""
 
-    # Empty if no node responded, or only nodes of an older version.
+    # Empty until a node that has a catalog responds.
     layout: catalog_pb2.Catalog
     nodes: tuple[NodeSettings, ...]
     responses: tuple[NodeResponse, ...]

@@ -190,12 +190,6 @@ def move_lines(status: ClusterStatus) -> list[str]:
         f"partition {move.partition} is being moved to {move.destination} from {move.source}: {move.progress}"
         for move in status.moves
     ]
-    # Older versions report no layout, only the target.
-    lines += [
-        f"partition {partition.id} is being moved to {', '.join(partition.target_replicas)}"
-        for partition in status.partitions
-        if partition.target_replicas and status.layout is None
-    ]
     return [*lines, f"moves still planned: {status.planned_moves}"] if status.planned_moves else lines
 
 

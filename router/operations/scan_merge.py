@@ -78,7 +78,6 @@ class ScanMerge:
 
     def _remaining(self) -> tuple[int, int]:
         limit_left = self._limit - self.page.scanned if self._limit else 0
-        # An older node does not report `packing_bytes`, so its slice can seem larger than its limit.
         return limit_left, max(1, self._bytes_max - self.page.stored_bytes)
 
     def _start_read(self, position: int) -> SliceRead:

@@ -59,11 +59,7 @@ class Manifest:
         return Manifest(**{**plain, "chain": chain and Chain.from_json(chain), "data_key": key and WrappedKey(**key)})
 
     def to_json(self) -> dict[str, Any]:
-        """Return the JSON form. A plaintext backup omits the encryption fields, which older versions would reject."""
-        plain = asdict(self)
-        if not self.is_encrypted:
-            del plain["is_encrypted"], plain["data_key"]
-        return plain
+        return asdict(self)
 
     @property
     def arn(self) -> str:

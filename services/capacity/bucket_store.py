@@ -34,9 +34,6 @@ class _Stored(NamedTuple):
 def encode_buckets(buckets: Buckets) -> str:
     # orjson crashes the process if it is given a compiled dataclass.
     members = {one.name: getattr(buckets, one.name) for one in fields(buckets)}
-    if not buckets.children:
-        # Older releases reject this field. It is set only after a split, and by then no older release is running.
-        del members["children"]
     return orjson.dumps(members, option=orjson.OPT_NON_STR_KEYS).decode()
 
 

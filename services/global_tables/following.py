@@ -53,7 +53,7 @@ def plan_sharing(table: TableInfo, group: pb.GlobalTable) -> TableChange:
 def replica_table(table: TableInfo, group: pb.GlobalTable, member_id: int) -> pb.CreateTable:
     """Return the definition of a new member's table, which is sent as `MemberNews.table`.
 
-    It has no vector indexes, which an older version would build as global secondary indexes. The receiver adds them.
+    It has no vector indexes, because the receiver adds them from the shared settings.
     """
     shared, schema = settings_for(group, member_id), table.key_schema
     settings = with_shared_settings({}, shared)

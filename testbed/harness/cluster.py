@@ -51,7 +51,6 @@ from testbed.harness.settings import (
     with_security,
 )
 from testbed.harness.waiting import wait_until
-from topology.catalog.founding import bootstrap_catalog
 from topology.settings.certificates import operator_certificates
 from topology.settings.cluster import ClusterSettings
 from wire import catalog_pb2, data_pb2
@@ -344,9 +343,9 @@ class LocalCluster:
 
         def is_preferred() -> bool:
             status = self.status()
-            # Older releases do not report the layout.
-            layout = status.layout or bootstrap_catalog(self._folder.founding_settings(), self.cluster_id)
-            wanted = {one.id: one.preferred_leader for one in layout.partitions}
+            if status.layout is None:
+                return False
+            wanted = {one.id: one.preferred_leader for one in status.layout.partitions}
             return {one.id: one.leader for one in status.partitions} == wanted
 
         wait_until(is_preferred, timeout_s=timeout_s, what="leaders are on their preferred nodes")

@@ -1,7 +1,6 @@
 """Encrypted objects reveal no plaintext. Any modification is reported as damage, but a missing key is not."""
 
 import zlib
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -134,8 +133,3 @@ def test_encrypted_backup_can_be_copied_without_unwrapping_its_data_key(
     write_object(store, name, versions)
     with pytest.raises(Damaged, match="not encrypted"):
         copy_backup(manifest, store, other, root)
-
-
-def test_plaintext_manifest_omits_the_encryption_fields() -> None:
-    plain = Manifest(BACKUP_ID, "nightly", "USER", 1, {})
-    assert replace(plain, is_encrypted=True).to_json().keys() - plain.to_json().keys() == {"is_encrypted", "data_key"}

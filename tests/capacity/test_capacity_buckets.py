@@ -369,7 +369,6 @@ def test_both_partitions_inherit_the_remaining_capacity_after_a_split():
     before = terms_of(Capacity(WRITE, provisioned=50), left=1000.0, key_range_write_units=10)
     after, parent, child = before._replace(splits=((7, 1),)), 256, 7 * 256
     stored = draw(None, before, Draw({}, [(parent, 1.0)] * 7, {}), START_MS).buckets
-    assert "children" not in encode_buckets(stored)
     admitted = []
     # The second router does not know of the split yet.
     for terms, key_range in ((after, child), (before, parent), (after, child)):

@@ -35,7 +35,7 @@ class ScriptedLink:
             await asyncio.Event().wait()
 
 
-def test_replica_dials_the_leader_directly_if_older_nodes_close_its_probes() -> None:
+def test_replica_dials_the_leader_directly_if_its_probes_end_without_a_response() -> None:
     route = fastest_route(lambda _node_id: ScriptedLink(), ManualClock(), "d1", peers=["d1", "d3"], current="")
     assert asyncio.run(route) == "d1"
 

@@ -54,7 +54,7 @@ def test_dax_option_is_remembered_until_explicitly_turned_off(tmp_path: Path) ->
     assert initialized(tmp_path, "", "--dax").dax == WITH_DAX.dax
     assert initialized(tmp_path, "").dax == WITH_DAX.dax
     initialized(tmp_path, "dax: {item_ttl_ms: 5}", "--no-dax")
-    assert "dax" not in (tmp_path / "data" / "cluster.yaml").read_text(), "older versions refuse the key"
+    assert "dax" not in (tmp_path / "data" / "cluster.yaml").read_text()
     assert initialized(tmp_path, "").dax.nodes == ()
 
 

@@ -193,7 +193,6 @@ def test_move_shows_the_joining_and_the_leaving_replica() -> None:
         ("n4", "learner", 80),
     ]
     assert row.target_replicas == ("n1", "n2", "n4")
-    assert move_lines(status) == ["partition 1 is being moved to n1, n2, n4"]
     assert move_lines(healthy_status()) == []
 
 

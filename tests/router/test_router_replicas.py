@@ -296,7 +296,7 @@ def test_vector_index_survives_a_change_by_a_region_that_has_not_created_it_yet(
     assert follow(there, here) == follow(here, there) == {}
 
 
-def test_vector_index_definitions_are_hidden_from_regions_on_an_older_version() -> None:
+def test_vector_indexes_are_shared_apart_from_global_secondary_indexes() -> None:
     table = table_of(replica(known := group(member(1), member(2)), **VECTOR_TABLE))
     assert not replica_table(table, known, 2).indexes
     assert [setting.value_json for setting in known.settings if setting.name == DEFINITION] == [b"null"]

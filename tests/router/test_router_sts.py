@@ -1,7 +1,7 @@
 """Temporary credentials: STS AssumeRole, and the credentials of a recording."""
 
 import os
-from base64 import b64decode, b64encode
+from base64 import b64encode
 from dataclasses import dataclass, replace
 from urllib.parse import urlencode
 
@@ -18,7 +18,7 @@ from access.evaluation import evaluate
 from access.keys import iso_time
 from access.signing import Credentials
 from router.access.recordings import RECORDINGS_MAX, Recordings
-from runtime.ciphers import decrypt, derive_key, encrypt
+from runtime.ciphers import derive_key, encrypt
 
 pytestmark = pytest.mark.unit
 
@@ -154,17 +154,11 @@ class OlderGrant:
 TOKEN_KEY = derive_key(b"s" * 32, b"session tokens")
 
 
-def read_as_older_router(session: Credentials) -> OlderGrant:
-    _, members = orjson.loads(decrypt(TOKEN_KEY, b64decode(session.token), session.access_key.encode()))
-    return OlderGrant(**members)
-
-
-def test_session_token_with_an_issue_time_is_readable_by_older_router_versions(peer, sts) -> None:
+def test_session_token_keeps_its_issue_time(peer, sts) -> None:
     session, issued = credentials_in(sts(ALICE)["Credentials"]), iso_time(peer.clock.wall_ms())
     peer.clock.advance(60)
     assert peer.error(signed(session)) == ""
     assert peer.caller.context["aws:tokenissuetime"] == (issued,)
-    assert read_as_older_router(session).role == "reader"
 
 
 def test_legacy_session_token_without_an_issue_time_is_accepted(peer) -> None:
@@ -204,15 +198,13 @@ def test_session_tags_can_be_used_as_iam_policy_variables(peer, sts) -> None:
     assert [evaluate(principal, need, {}).is_allowed for need in needs] == [True, False]
 
 
-def test_session_token_with_tags_is_unreadable_by_older_router_versions(peer, sts) -> None:
+def test_session_keeps_its_tags_while_it_is_recorded(peer, sts) -> None:
     allow_tags(peer)
     session = credentials_in(sts(ALICE, **tags(tenant="acme"))["Credentials"])
     recorded = credentials_in(record(peer, "Start", session))
     for credentials in (session, recorded):
         assert peer.error(signed(credentials)) == ""
         assert peer.caller.principal.tags["tenant"] == "acme"
-        with pytest.raises(TypeError, match="tags"):
-            read_as_older_router(credentials)
 
 
 @pytest.mark.parametrize(

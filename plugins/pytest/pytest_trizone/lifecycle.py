@@ -325,9 +325,6 @@ class Lifecycle:
     def _capture(self, fixture: WideFixture) -> None:
         if fixture.is_redirected and not fixture.problem:
             self._call_for(fixture, "capture")
-        if fixture.problem.startswith("unknown method") and not fixture.has_sent_requests:
-            # An older cluster cannot capture changes. That is harmless for a fixture that sent no requests.
-            fixture.problem = ""
         if fixture.problem:
             self.scopes.note_test()
 
@@ -398,8 +395,6 @@ class Lifecycle:
         if self._guard.covers_process and self._redirect is not None and not self._redirect.has_cluster:
             self._start_for_request()
         self.check_cluster()
-        for fixture in self._setting_up:
-            fixture.has_sent_requests = True
         default, test = self.shared.options.region, self._test
         if region not in (default, *self.shared.options.regions, *test.noted_regions):
             test.noted_regions.add(region)

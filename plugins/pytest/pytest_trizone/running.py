@@ -32,9 +32,8 @@ class RunningCluster:
         """
         __tracebackhide__ = True
         options = self._options
-        needs = {name: getattr(options, name) for name in ("regions", "partitions", "durability", "dax", "secure")}
-        # An older cluster rejects this argument, even without a value.
-        needs |= {"account_id": options.account_id} if options.account_id else {}
+        names = ("regions", "partitions", "durability", "dax", "secure", "account_id")
+        needs = {name: getattr(options, name) for name in names}
         try:
             response = self._control.call("describe", region=options.region, endpoints=options.endpoints, **needs)
         except InvalidUsage:

@@ -30,7 +30,6 @@ class WideFixture:
     is_redirected: bool
     # Whether it has requested trizone_cluster. pytest does not record a request through getfixturevalue.
     requests_cluster: bool = False
-    has_sent_requests: bool = False
     seed: Seed = field(default_factory=Seed)
     # The plugin's environment variables that its set-up has changed.
     variables: set[str] = field(default_factory=set)

@@ -190,9 +190,6 @@ class SharedCluster:
 
 def _reset_with(reset: Callable[..., dict[str, Any]], layers: Sequence[Layer]) -> dict[str, Any]:
     __tracebackhide__ = True
-    if not layers:
-        # An older cluster rejects the argument.
-        return reset()
     with suppress(InvalidUsage):
         return reset(layers=[layer["id"] for layer in layers])
     return reset(layers=[layer["layer"] for layer in layers])

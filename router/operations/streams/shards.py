@@ -51,8 +51,7 @@ def _partition_shards(partition: int, stored: data_pb2.StreamShards, trimmed_sta
         first = max(sequence_number(shard.start), horizon)
         numbers = {"StartingSequenceNumber": str(first)}
         if shard.end:
-            # A node of an older version does not report the last record.
-            last = sequence_number(shard.last_position or shard.end, shard.last_place)
+            last = sequence_number(shard.last_position, shard.last_place)
             numbers["EndingSequenceNumber"] = str(max(first, last))
         shown: dict[str, Any] = {"ShardId": shard_id(shard.start, partition), "SequenceNumberRange": numbers}
         if parent:

@@ -50,7 +50,7 @@ spec:
             failureThreshold: 6
             terminationGracePeriodSeconds: 30
           # Drains and rollouts wait for this probe. It prints the response's last line, so the pod's events give the
-          # reason for a failure. The status is not enough, because earlier versions respond to any path with 200.
+          # reason for a failure.
           readinessProbe:
             {{- include "trizone.probe" (list $ "node" "/ready" "{ line=$(tail -n 1); echo $line; [[ $line = ready ]]; }") | nindent 12 }}
             periodSeconds: 5
