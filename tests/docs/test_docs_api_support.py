@@ -13,7 +13,6 @@ from table_builder import table_definition
 from vector_requests import numbers, vector_index
 
 from scripts.api_remarks import REJECTED_PARAMETERS, all_operations
-from server.features import FEATURES
 from testbed.harness.cluster import LocalCluster
 
 pytestmark = pytest.mark.cluster
@@ -75,7 +74,11 @@ REQUESTS: dict[str, dict[str, Any]] = {
 }
 # These need values from earlier responses. The tests of streams, Kinesis, backups and global tables call them.
 CHAINED = {
-    *(name for feature in FEATURES for name in feature.levels),
+    *(f"{verb}KinesisStreamingDestination" for verb in ("Enable", "Disable", "Update")),
+    *("CreateBackup", "DeleteBackup", "UpdateContinuousBackups", "RestoreTableFromBackup", "RestoreTableToPointInTime"),
+    *("ExportTableToPointInTime", "ImportTable", "StartBulkPutItems", "CancelBulkOperation"),
+    *("CreateGlobalTable", "UpdateGlobalTable", "UpdateGlobalTableSettings", "UpdateTableReplicaAutoScaling"),
+    "UpdateContributorInsights",
     "DescribeTableReplicaAutoScaling",
     "DescribeBulkOperation",
     *("DescribeStream", "GetShardIterator", "GetRecords"),

@@ -880,6 +880,16 @@ def test_request_gets_503_while_the_cluster_has_no_catalog(bench: Bench) -> None
     assert call.exception.status == 503
 
 
+@pytest.mark.parametrize(("name", "action"), [("TransactWriteItems", "Delete"), ("TransactGetItems", "Get")])
+def test_transaction_waits_until_the_router_has_loaded_the_catalog(bench: Bench, name: str, action: str) -> None:
+    bench.copy = CatalogCopy()
+    bench.operations = bench.new_operations()
+    call = bench.call(name, {"TransactItems": [{action: {"TableName": "other", "Key": KEY}}]})
+    assert call.responses == []
+    bench.complete_catalog_read()
+    assert call.error.code == "ResourceNotFoundException"
+
+
 def test_list_tables_waits_until_the_router_has_loaded_the_catalog(bench: Bench) -> None:
     bench.copy = CatalogCopy()
     bench.operations = bench.new_operations()
