@@ -1,17 +1,38 @@
 """Data in every released storage format opens without loss.
 
-Except for the oldest format, it must also give the same responses after its partitions have split. These tests are in
-one file because the data contains the cluster's addresses, so on separate workers they would wait for each other.
+Except for the oldest format, its backups and recovery data must also restore, and it must give the same responses after
+its partitions have split. These tests are in one file because the data contains the cluster's addresses, so on separate
+workers they would wait for each other.
 """
 
 import json
+import os
 import sys
+import time
+from functools import partial
 from pathlib import Path
 
 import pytest
 from in_process_cli import run_trizone
-from upgrade_contents import client_of, read_responses
+from table_builder import wait_active
+from upgrade_backups import (
+    ENCRYPTION_FORMAT,
+    KEYS,
+    LAST_STEP,
+    SYSTEM_BACKUP,
+    Json,
+    available_backups,
+    contents,
+    read_expiring,
+    read_recorded,
+    recorded_tables,
+    write_step,
+)
+from upgrade_contents import REGIONS, client_of, read_responses
 from upgrade_directories import HERE, exclusive_addresses, run_in_process, run_in_subprocess, unpack
+
+from runtime import root_key
+from testbed.harness.waiting import wait_until
 
 pytestmark = [
     pytest.mark.cluster,
@@ -19,7 +40,12 @@ pytestmark = [
     pytest.mark.skipif(sys.platform != "linux", reason="only Linux has all of 127.0.0.0/8"),
 ]
 
-RELEASED_FORMATS = (5, 11, 14, 16, 17)
+# Each format, and the commit whose code wrote its data (make_data.py).
+RELEASED_FORMATS = {5: "469a5f8", 11: "df8d258", 14: "28ef1b08", 16: "cb13f61f", 17: "7d871606", 18: "2b5cd3b2"}
+HOUR_S = 3600
+# Stream records, recovery data and system backups expire. So that the result does not depend on the date, a cluster
+# that has them runs with a clock that is a fixed time after its data was written.
+CASES = {str(number): (number, HOUR_S) for number in RELEASED_FORMATS} | {"14-after-years": (14, 1000 * 24 * HOUR_S)}
 # Addresses next to those in the data, so that the test never takes the ports of a user's cluster.
 CACHE_NODES = """
 dax:
@@ -29,24 +55,69 @@ dax:
 """
 
 
-@pytest.mark.parametrize("storage_format", RELEASED_FORMATS)
-def test_data_of_an_earlier_version_gives_the_same_responses(storage_format: int, tmp_path: Path) -> None:
-    data = tmp_path / "data"
+def check_restores(archived: Json, tables: tuple[str, ...], *, is_recent: bool) -> None:
+    """Restore every backup and every table with recovery, check the new tables and delete them."""
+    client, point = client_of(REGIONS[0]), archived["restore point"]
+    expected: dict[str, tuple[str, list[Json]]] = {}
+
+    def target(source: str, kind: str, items: list[Json]) -> str:
+        expected[f"{source}-{kind}"] = source, items
+        return f"{source}-{kind}"
+
+    backups = {name: items for name, items in archived["backups"].items() if is_recent or name != SYSTEM_BACKUP}
+    listed = available_backups(client)
+    assert listed.keys() == backups.keys()
+    for name, items in backups.items():
+        source = listed[name].split("/")[1]
+        client.restore_table_from_backup(BackupArn=listed[name], TargetTableName=target(source, "backup", items))
+    write_step(client, tables, LAST_STEP + 1)
+    for table in tables:
+        restore = partial(client.restore_table_to_point_in_time, SourceTableName=table)
+        restore(TargetTableName=target(table, "latest", contents(client, table)), UseLatestRestorableTime=True)
+        if is_recent:
+            restore(TargetTableName=target(table, "earlier", point["tables"][table]), RestoreDateTime=point["time_s"])
+    for name, (source, items) in expected.items():
+        restored = wait_active(client, name)
+        assert contents(client, name) == items, name
+        if source in KEYS:
+            assert restored["SSEDescription"] == wait_active(client, source)["SSEDescription"], name
+        client.delete_table(TableName=name)
+    wait_until(lambda: expected.keys().isdisjoint(client.list_tables()["TableNames"]), timeout_s=60, what="deletions")
+
+
+@pytest.mark.parametrize(("storage_format", "age_s"), CASES.values(), ids=CASES)
+def test_data_of_an_earlier_version_gives_the_same_responses(
+    storage_format: int, age_s: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    data, tables = tmp_path / "data", recorded_tables(storage_format)
     expected = unpack(HERE / f"data-{storage_format}.tar.xz", data)
+    if tables:
+        archived = json.loads((data / "archived.json").read_text())
+        monkeypatch.setenv("SHIFTED_CLOCK_S", str(archived["stopped_s"] + age_s - int(time.time())))
+        monkeypatch.setenv("PYTHONPATH", str(HERE / "shifted_clock"), prepend=os.pathsep)
+    if storage_format >= ENCRYPTION_FORMAT:
+        monkeypatch.setenv(root_key.VARIABLE, str((data / "root.key").move_into(tmp_path)))
+
+    def responses() -> Json:
+        return json.loads(json.dumps(read_responses(client_of) | read_recorded(tables)))
+
     with exclusive_addresses():
         run_in_subprocess(data, "up", "--detach", "--config", str(HERE / "cluster.yaml"))
         try:
-            found = json.loads(json.dumps(read_responses(client_of)))
+            found = responses()
             for query, response in expected.items():
                 assert found[query] == response, query
-            if storage_format != RELEASED_FORMATS[0]:
-                run_in_process(data, "upgrade", "finish")
+            if tables:
+                if age_s == HOUR_S:
+                    assert read_expiring(tables) == archived["expiring"]
+                check_restores(archived, tables, is_recent=age_s == HOUR_S)
+                found |= read_recorded(tables)
                 for partition in ("1", "2"):
                     run_in_process(data, "partition", "split", partition)
             # A node also recovers from a crash after this version has written to its old data.
             run_in_process(data, "kill", "n1")
             run_in_subprocess(data, "start", "n1")
-            assert json.loads(json.dumps(read_responses(client_of))) == found
+            assert responses() == found
         finally:
             run_in_process(data, "down")
 

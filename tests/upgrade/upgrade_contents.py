@@ -13,10 +13,10 @@ ORDERS = 240
 ClientOf = Callable[[str], Any]
 
 
-def client_of(region: str) -> Any:
+def client_of(region: str, service: str = "dynamodb") -> Any:
     """A client that retries while the cluster is starting."""
     return boto3.client(
-        "dynamodb",
+        service,
         endpoint_url=ENDPOINT,
         region_name=region,
         aws_access_key_id="local",
@@ -130,14 +130,14 @@ def read_responses(client_of: ClientOf) -> dict[str, Any]:
     east, west = (client_of(region) for region in REGIONS)
     found: dict[str, Any] = {
         "tables": {region: client_of(region).list_tables()["TableNames"] for region in REGIONS},
-        "orders": _sorted(_scan(east, TableName="Orders", ConsistentRead=True)),
+        "orders": scanned(east, TableName="Orders", ConsistentRead=True),
         "by customer, by total": [
             _plain(item)
             for customer in range(17)
             for item in _query(east, "by-total", "customer", f"customer-{customer}", ConsistentRead=True)
         ],
-        "kept": _sorted(_scan(east, TableName="Kept", ConsistentRead=True)),
-        "west": _sorted(_scan(west, TableName="Orders", ConsistentRead=True)),
+        "kept": scanned(east, TableName="Kept", ConsistentRead=True),
+        "west": scanned(west, TableName="Orders", ConsistentRead=True),
         "time to live": east.describe_time_to_live(TableName="Orders")["TimeToLiveDescription"],
     }
     for state in ("open", "paid", "sent", "returned"):
@@ -153,9 +153,9 @@ def read_responses(client_of: ClientOf) -> dict[str, Any]:
     return found
 
 
-def _scan(client: Any, **request: Any) -> Iterator[dict[str, Any]]:
-    for page in client.get_paginator("scan").paginate(**request):
-        yield from page["Items"]
+def scanned(client: Any, **request: Any) -> list[Any]:
+    """All items of a Scan, as sorted JSON values."""
+    return _sorted(item for page in client.get_paginator("scan").paginate(**request) for item in page["Items"])
 
 
 def _query(client: Any, index: str, attribute: str, value: str, **request: Any) -> Iterator[dict[str, Any]]:
