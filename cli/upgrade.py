@@ -23,7 +23,7 @@ from local.security.root_key import require_root_key
 from local.security.secrets_directory import advance, move_files
 from local.settings.security import is_secured
 from local.status.cluster_status import ClusterStatus
-from local.status.member_discovery import Surveyor, current_settings
+from local.status.member_discovery import Surveyor, current_settings, require_recent_version
 from local.supervision.supervisor import Supervisor
 from runtime.clock import SystemClock
 from runtime.secrets_record import Stage
@@ -119,7 +119,7 @@ class RollingUpgrade:
 def roll(context: typer.Context, data: DataOption = DEFAULT_FOLDER) -> None:
     """Upgrade all processes to this version, one at a time, while the cluster keeps serving.
 
-    Until you run `trizone upgrade finish`, you can roll back to the previous version in the same way.
+    The cluster must run the previous release. Until you run `trizone upgrade finish`, you can roll back to it.
 
     Example: trizone upgrade
     Example: trizone upgrade finish
@@ -127,7 +127,9 @@ def roll(context: typer.Context, data: DataOption = DEFAULT_FOLDER) -> None:
     if context.invoked_subcommand is not None:
         return
     folder = ClusterFolder(data)
-    lost = Surveyor(folder).poll().written_off
+    survey = Surveyor(folder).poll()
+    require_recent_version(folder, survey)
+    lost = survey.written_off
     settings = folder.settings()
     # Check first that a stopped node will be able to start again.
     require_root_key(folder, settings, settings.zones)

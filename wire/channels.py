@@ -127,12 +127,12 @@ def failure_reason(call: Any, reasons: Mapping[grpc.StatusCode, str] | None = No
     return reason
 
 
-def node_reply(call: Any, node_id: str, cluster_id: str, reasons: Mapping[grpc.StatusCode, str] | None = None) -> Any:
+def node_reply(call: Any, node_id: str, cluster_id: str) -> Any:
     """Wait for a node's reply and check its node and cluster ids. Returns the reply, or the reason for failure."""
     try:
         reply = call.result()
     except grpc.RpcError:
-        return failure_reason(call, reasons)
+        return failure_reason(call)
     except grpc.FutureCancelledError:
         return "the call was cancelled"
     if (reply.node_id, reply.cluster_id) != (node_id, cluster_id):

@@ -19,7 +19,6 @@ from runtime.logs import get_logger
 from runtime.tasks import TaskOwner
 from wire.data_pb2 import RelayFrame, RelayHello
 from wire.http2.unary import UnaryChannel
-from wire.levels import RELAY_LEVEL
 
 log = get_logger()
 
@@ -53,7 +52,6 @@ class Detours:
         method: str,
         addresses: Callable[[], Mapping[str, str]],
         neighbors: Callable[[], Iterable[str]],
-        level: Callable[[], int],
         open_channel: Callable[[str], grpc.aio.Channel | UnaryChannel],
         tasks: TaskOwner,
         shape: Callable[[str, Any], Any] = lambda _node_id, call: call,
@@ -66,7 +64,6 @@ class Detours:
         self._method = method
         self._addresses = addresses
         self._neighbors = neighbors
-        self._level = level
         self._open_channel = open_channel
         self._tasks = tasks
         self._shape = shape
@@ -91,7 +88,7 @@ class Detours:
 
     def suspect(self, target: str) -> None:
         """Check the link to a node that has failed to respond, unless it is already being checked."""
-        if target not in self._checked and not self._is_closed and self._level() >= RELAY_LEVEL:
+        if target not in self._checked and not self._is_closed:
             self._checked.add(target)
             self._tasks.start(f"detour:{target}", self._follow(target))
 

@@ -2,13 +2,9 @@
 
 from collections.abc import Callable
 
-import grpc
-
 from wire import data_pb2 as pb
 from wire.channels import Channels, node_reply
 from wire.services import ADMIN_RAFT
-
-_REASONS = {grpc.StatusCode.UNIMPLEMENTED: "runs a version that does not report Raft events"}
 
 
 def fetch_raft(
@@ -16,4 +12,4 @@ def fetch_raft(
 ) -> dict[str, pb.RaftReply | str]:
     """Return each node's reply or the reason for its failure, keyed by node id."""
     calls = {node: one.start(ADMIN_RAFT, request_for(node), pb.RaftReply, timeout_s) for node, one in channels.items()}
-    return {node: node_reply(call, node, cluster_id, _REASONS) for node, call in calls.items()}
+    return {node: node_reply(call, node, cluster_id) for node, call in calls.items()}

@@ -19,6 +19,7 @@ from local.settings.resolve import Resolved, resolve
 from local.settings.security import is_secured, with_security
 from local.start.dax_choice import require_same_cache_nodes
 from local.start.options import StartOptions
+from local.status.member_discovery import Surveyor, require_recent_version
 from local.supervision.supervisor import Echo, Supervisor
 from runtime.clock import SystemClock
 from topology.base.addresses import is_loopback
@@ -72,6 +73,9 @@ def resolve_here(
     """
     previous, members = folder.previous(), folder.members()
     running = running_in(folder, wanted)
+    if running:
+        # Check this before the stored settings change, because an older version could not read them.
+        require_recent_version(folder, Surveyor(folder).poll())
     wanted = with_security(wanted, last_security(folder), folder.path, secure=secure)
     require_stopped(folder, wanted, running)
     retired: set[int] = set()

@@ -18,6 +18,7 @@ from topology.status.node_progress import retired_nodes
 from wire import catalog_pb2, data_pb2
 from wire.channels import TIMED_OUT
 from wire.http2.client import TLS_ERROR
+from wire.levels import rolling_refusal
 
 # The timeout of the second attempt, for a command that cannot continue without a response.
 BUSY_TIMEOUT_S = 5.0
@@ -123,3 +124,9 @@ def current_settings(folder: ClusterFolder) -> ClusterSettings:
 
 def operator_for(folder: ClusterFolder) -> Operator:
     return Surveyor(folder).operator()
+
+
+def require_recent_version(folder: ClusterFolder, survey: Survey) -> None:
+    """Raise CommandError if processes of this version cannot run beside the nodes that responded."""
+    if too_old := rolling_refusal(survey.statuses.values()):
+        raise CommandError(too_old, hint=f"run `{folder.commands.down}`, and then `{folder.commands.up}`")

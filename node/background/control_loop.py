@@ -48,12 +48,12 @@ from topology.placement.splits import has_plans
 from wire import catalog_pb2, data_pb2, log_pb2
 from wire.detours import Detours
 from wire.http2.unary import UnaryChannel
-from wire.levels import CONFIRMED_TERMS_LEVEL, DISK_SPACE_LEVEL, LEVEL, LOG_CHECKS_LEVEL, REPORT_STREAMS_LEVEL
+from wire.levels import LEVEL
 
 log = get_logger()
 
 REPORT_INTERVAL_S = 0.5
-# Used while a partition that this node leads is backfilling, because the end of a backfill does not wake this daemon.
+# Used while a partition that this node leads is backfilling, because the end of a backfill does not wake this loop.
 BACKFILL_INTERVAL_S = 0.05
 # No request waits for the rows of retired ids to be dropped, so the drops of many resets are batched.
 RETIRED_INTERVAL_S = 0.5
@@ -109,12 +109,7 @@ class ControlLoop:
         catalog = self._host.catalog or catalog_pb2.Catalog()
         rest, streams = without_tables(catalog), self._host.catalog_records.streams
         rest.streams.extend(streams.sorted_where(has_rollovers))
-        # A catalog leader from an older release waits for every node's report.
-        if (
-            rest != self._notable[1]
-            or not all(map(is_routine, self._unsettled))
-            or catalog.level < REPORT_STREAMS_LEVEL
-        ):
+        if rest != self._notable[1] or not all(map(is_routine, self._unsettled)):
             self._notable = catalog.version, rest
             self.changed()
         elif (self._unsettled or streams.where(is_unsettled_stream)) and self._host.led_groups():
@@ -123,7 +118,7 @@ class ControlLoop:
     def router_advanced(self, before: int, version: int) -> None:
         """Note that a router's catalog version rose from `before` to `version`.
 
-        Wakes this daemon if it must fetch that catalog, or if a change of a table may be waiting for the router.
+        Wakes this loop if it must fetch that catalog, or if a change of a table may be waiting for the router.
         """
         # The catalog's replicas are notified of each commit at once. Other nodes get a new catalog by reporting.
         must_ask = version > self._host.catalog_version and CATALOG_PARTITION not in self._host.replicas
@@ -268,8 +263,6 @@ class ControlLoop:
 
     def _disk_report(self) -> data_pb2.DiskReport:
         host = self._host
-        if host.level < DISK_SPACE_LEVEL:
-            return data_pb2.DiskReport()
         if (now := self._clock.monotonic()) - self._disk[0] >= DISK_INTERVAL_S:
             has_replicas = any(group_id != CATALOG_PARTITION for group_id in host.replicas)
             self._disk = now, host.space.report(has_replicas=has_replicas)
@@ -296,8 +289,8 @@ class ControlLoop:
     # ------------------------------------------------------------------ on the catalog's leader
     def take_report(self, report: data_pb2.NodeReport) -> data_pb2.NodeReportReply:
         """Record a node's report if this node leads the catalog. Any newer catalog is returned in the reply."""
-        if report.cluster_id not in ("", self._host.settings.cluster_id):
-            # The sender belongs to another cluster, in which a node used to have this node's address.
+        # The sender can be too old, or belong to another cluster in which a node used to have this node's address.
+        if report.cluster_id != self._host.settings.cluster_id or report.level < self._host.level:
             return data_pb2.NodeReportReply()
         for one in report.settled:
             self._host.take_reported_membership(one.partition, first_membership(one.replicas).at(one.generation))
@@ -305,8 +298,8 @@ class ControlLoop:
         catalog = self._host.catalog
         if catalog is not None and catalog.version > report.catalog_version:
             known_version = 0 if report.wants_whole_catalog else report.catalog_version
-            reply.catalog.CopyFrom(self._host.manager.catalog.update_for(known_version, report.level))
-        if not reply.accepted and self._host.level >= CONFIRMED_TERMS_LEVEL:
+            reply.catalog.CopyFrom(self._host.catalog_records.update_for(known_version))
+        if not reply.accepted:
             replicas = self._host.replicas.items()
             reply.confirmed_terms.update({one: held.confirmed_term for one, held in replicas if held.confirmed_term})
         if reply.accepted and (catalog is None or report.node_id not in catalog.former_nodes):
@@ -357,11 +350,7 @@ class ControlLoop:
             self._host.catalog_version,
             *(one.catalog_version for one in self._book.alive(self._clock.monotonic())),
         ]
-        return (
-            own is not None
-            and own.catalog.version < max(versions)
-            and own.catalog.records.head.level >= LOG_CHECKS_LEVEL
-        )
+        return own is not None and own.catalog.version < max(versions)
 
     def _decide(self) -> None:
         if not self._leads_catalog():
@@ -375,14 +364,14 @@ class ControlLoop:
             self._propose_once(CATALOG_PARTITION, log_pb2.LogEntry(catalog_commands=[skip]))
         elif catalog is not None:
             now = self._clock.monotonic()
-            commands = list(split_commands(catalog, self._book.alive(now)))
+            level = self._upgrade.due_level(catalog, self._book.alive(now), now)
+            commands = [catalog_pb2.CatalogCommand(set_level=catalog_pb2.SetLevel(level=level))] if level else []
+            commands += split_commands(catalog, self._book.alive(now))
             commands += granted_splits(catalog, self._book.alive(now))
             commands += commands_for(catalog, self._unsettled, self._book, now, self._host.settings.vectors)
             self._book.drop_unknown_replicas(catalog)
             commands += replica_commands(catalog, self._book.settled)
             commands += self._streams.commands(self._book.alive(now))
-            if self._upgrade.is_due(catalog, self._book.alive(now), now):
-                commands.append(catalog_pb2.CatalogCommand(set_level=catalog_pb2.SetLevel(level=LEVEL)))
             for command in commands:
                 self._propose_once(CATALOG_PARTITION, log_pb2.LogEntry(catalog_commands=[command]))
             alive, served_version = self._book.alive(now), self._book.served_version(now)

@@ -13,7 +13,6 @@ from replication.membership import ChangeKind, Membership, MembershipChange
 from topology.placement.assignment import REPLICAS
 from topology.placement.moves import find, wanted_replicas, yields_to_split
 from wire import catalog_pb2, data_pb2
-from wire.levels import JOINT_MOVES_LEVEL
 
 _NO_ZONES: Final[Mapping[str, str]] = MappingProxyType({})
 
@@ -35,11 +34,9 @@ class Wait:
 Step = MembershipChange | TransferLeadership | Wait
 
 
-def zones_for_moves(catalog: catalog_pb2.Catalog | None) -> Mapping[str, str]:
-    """Return the AZ of each node. The result is empty until every node supports joint memberships."""
-    if catalog is None or catalog.level < JOINT_MOVES_LEVEL:
-        return _NO_ZONES
-    return {node.id: node.az for node in catalog.nodes}
+def zones_of(catalog: catalog_pb2.Catalog | None) -> Mapping[str, str]:
+    """Return the AZ of each node."""
+    return {node.id: node.az for node in catalog.nodes} if catalog is not None else _NO_ZONES
 
 
 def next_step(
@@ -54,11 +51,11 @@ def next_step(
     """Return the leader's next step, or None if the members already match the catalog.
 
     Voters are replaced one at a time. A new voter shares a vote with the voter in its AZ, or else with any departing
-    voter, until one of the two is removed. So no AZ has two votes. Without `zones`, it gets a vote of its own.
+    voter, until one of the two is removed. So no AZ has two votes. Older releases gave the new voter a vote of its
+    own, or removed a lost voter first, so a stored membership can also have four or two plain voters.
 
     A `lost` voter is removed before the promotion if the learner `is_rebuilding`, because a rebuild needs the
-    confirmation of every voter (replication.log.marks). Without `zones`, it is always removed first, because every
-    quorum of the four voters would need the new one.
+    confirmation of every voter (replication.log.marks).
     """
     wanted = wanted_replicas(partition)
     voters, learners = membership.voters, membership.learners
@@ -84,11 +81,11 @@ def next_step(
         return TransferLeadership(_next_leaders(partition, membership, leader, is_caught_up))
     if learners:
         ready = [node for node in learners if is_caught_up(node)]
-        if gone and ((ready and not zones) or is_rebuilding(learners[0])):
+        if gone and is_rebuilding(learners[0]):
             return MembershipChange(ChangeKind.REMOVE, gone[0])
         if not ready:
             return Wait(learners[0])
-        replaced = _in_shared_zone(gone + leaving, (*voters, ready[0]), zones)[0] if zones and is_complete else ""
+        replaced = _in_shared_zone(gone + leaving, (*voters, ready[0]), zones)[0] if is_complete else ""
         return MembershipChange(ChangeKind.PROMOTE, ready[0], replaced)
     if missing:
         return MembershipChange(ChangeKind.ADD_LEARNER, missing[0])
@@ -131,7 +128,7 @@ def settled(
     if not is_committed or membership.index <= partition.generation:
         return None
     if membership.learners:
-        return _moving_back(membership, partition, zones_for_moves(catalog))
+        return _moving_back(membership, partition, zones_of(catalog))
     if set(membership.voters) != set(wanted_replicas(partition)):
         return None
     return data_pb2.SettledReplicas(partition=partition.id, replicas=membership.voters, generation=membership.index)

@@ -10,7 +10,7 @@ import asyncio
 import math
 from collections.abc import Callable
 
-from node.background.move_steps import TransferLeadership, Wait, movable, next_step, partition_of, zones_for_moves
+from node.background.move_steps import TransferLeadership, Wait, movable, next_step, partition_of, zones_of
 from node.hosting.host import NodeHost
 from node.hosting.replica import Replica
 from node.leader.leadership import MoveProgress
@@ -100,7 +100,7 @@ class ReplicaDaemon:
         catalog, own_id = self._host.catalog or catalog_pb2.Catalog(), self._host.settings.node_id
         present = {node.id for node in catalog.nodes if not node.lost}
         lost = set(group.membership.voters) - present if present else set()
-        zones = zones_for_moves(catalog)
+        zones = zones_of(catalog)
         step = next_step(
             group.membership, partition, own_id, group.is_nearly_caught_up, lost, group.is_peer_rebuilding, zones
         )

@@ -5,7 +5,6 @@ was down. Every node, leader or not, responds with its catalog if that is newer 
 """
 
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
 from copy import deepcopy
 from typing import Any, Final
 
@@ -13,14 +12,11 @@ import grpc
 import grpc.aio
 
 from node.hosting.host import NodeHost
-from runtime.latency import ROUND_TRIP_S_MAX
-from runtime.tasks import TaskOwner
 from topology.placement.assignment import CATALOG_PARTITION
 from topology.placement.moves import find, holders
 from wire import data_pb2, services
 from wire.detours import BROKEN, DetourChannel, Detours
 from wire.http2.unary import RepeatedCall, StreamChannel, UnaryChannel
-from wire.levels import REPORT_STREAMS_LEVEL
 
 _CALL_TIMEOUT_S: Final = 0.5
 
@@ -31,15 +27,6 @@ Call = Callable[..., Awaitable[Any]]
 def _report_stream(channel: grpc.aio.Channel | StreamChannel) -> RepeatedCall:
     encode, decode = data_pb2.NodeReport.SerializeToString, data_pb2.NodeReportReply.FromString
     return RepeatedCall(channel, services.CONTROL_REPORTS, encode, decode)
-
-
-def _report_call(channel: grpc.aio.Channel | UnaryChannel) -> Call:
-    call: Call = channel.unary_unary(
-        services.CONTROL_REPORT,
-        request_serializer=data_pb2.NodeReport.SerializeToString,
-        response_deserializer=data_pb2.NodeReportReply.FromString,
-    )
-    return call
 
 
 class ReportSender:
@@ -61,9 +48,6 @@ class ReportSender:
         self._relayed: dict[str, RepeatedCall] = {}
         self._last_leader = ""
         self._searches = 0
-        self._tasks = TaskOwner()
-        # The nodes that are being asked for a first catalog in the background.
-        self._fetching: set[str] = set()
 
     async def send(self, report: data_pb2.NodeReport) -> data_pb2.NodeReportReply | None:
         """Send a report. Returns the reply if the catalog's leader accepted it, so this node's catalog is current."""
@@ -100,9 +84,7 @@ class ReportSender:
         if address not in self._channels:
             channel = self._channels[address] = self._open_channel(address)
             self._streams[address] = _report_stream(channel)
-        if self._host.level >= REPORT_STREAMS_LEVEL:
-            return self._streams[address]
-        return _report_call(self._channels[address])
+        return self._streams[address]
 
     async def _send_to(
         self, node_id: str, address: str, report: data_pb2.NodeReport
@@ -125,9 +107,6 @@ class ReportSender:
             reply: data_pb2.NodeReportReply = await call(report, timeout=timeout_s)
         except BROKEN:
             self._detours.suspect(node_id)
-            if self._host.catalog is None and node_id not in self._fetching:
-                self._fetching.add(node_id)
-                self._tasks.start(f"catalog:{node_id}", self._fetch_catalog(node_id, address, report))
             return None
         if not self._take_catalog(reply):
             return None
@@ -146,20 +125,6 @@ class ReportSender:
         }
         self._host.confirm_catalog(confirmed)
 
-    async def _fetch_catalog(self, node_id: str, address: str, report: data_pb2.NodeReport) -> None:
-        """Repeat a report with enough time for a slow link. The search goes on meanwhile, as the node may be down.
-
-        The link's round trip is unknown, because pings start only once the catalog has told the cluster's level.
-        """
-        channel = self._open_channel(address)
-        try:
-            call = self._shape_call(node_id, _report_call(channel))
-            with suppress(*BROKEN):
-                self._take_catalog(await call(report, timeout=_CALL_TIMEOUT_S + ROUND_TRIP_S_MAX))
-        finally:
-            self._fetching.remove(node_id)
-            await channel.close()
-
     def _take_catalog(self, reply: data_pb2.NodeReportReply) -> bool:
         """Adopt the reply's catalog, if it has one. Return False if it is from another cluster or unusable."""
         if reply.HasField("catalog"):
@@ -170,6 +135,5 @@ class ReportSender:
         return True
 
     async def close(self) -> None:
-        await self._tasks.close()
         for channel in self._channels.values():
             await channel.close()

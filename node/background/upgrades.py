@@ -1,14 +1,14 @@
 """Decides when the cluster level may rise, which requires every node and router to support the new level. Pure.
 
-Invariant: the level is never lowered. A node that is not reporting therefore blocks the rise, unless the node is marked
-as lost or the operator excludes it.
+Invariant: the level is never lowered. A node that is not reporting therefore blocks a rise above the floor, unless
+the node is marked as lost or the operator excludes it.
 """
 
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 
 from wire import catalog_pb2, data_pb2
-from wire.levels import LEVEL
+from wire.levels import FLOOR, LEVEL
 
 # The level rises automatically after this long. Until then, the operator can still roll back to the old release.
 FINISH_AFTER_S = 24 * 3600.0
@@ -36,10 +36,14 @@ class UpgradeWatch:
 
     complete_since: float | None = None
 
-    def is_due(self, catalog: catalog_pb2.Catalog, reports: Iterable[data_pb2.NodeReport], now: float) -> bool:
+    def due_level(self, catalog: catalog_pb2.Catalog, reports: Iterable[data_pb2.NodeReport], now: float) -> int:
+        """Return the level to raise the cluster to now, or 0."""
+        if catalog.level < FLOOR:
+            # The catalog is an older release's, but no process below the floor can be connected.
+            return FLOOR
         if catalog.level >= LEVEL or next(processes_behind(catalog, reports, LEVEL), ""):
             self.complete_since = None
-            return False
+            return 0
         if self.complete_since is None:
             self.complete_since = now
-        return now - self.complete_since >= FINISH_AFTER_S
+        return LEVEL if now - self.complete_since >= FINISH_AFTER_S else 0

@@ -13,7 +13,6 @@ from topology.catalog.tables import SYSTEM_REGION
 from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2 as pb
 from wire import data_pb2, log_pb2
-from wire.levels import PURGE_ROUNDS_LEVEL
 
 # A node that has not confirmed the root key after this long is taken to be down, and is not waited for.
 CONFIRM_WAIT_S: Final = 2.0
@@ -95,8 +94,6 @@ class EncryptionCoordinator:
         by_node = {report.node_id: report for report in reports}
         latest = [by_node.get(node.id, data_pb2.NodeReport()) for node in catalog.nodes]
         purged = set.intersection(*(set(report.purged_tables) for report in latest)) if latest else set()
-        if catalog.level < PURGE_ROUNDS_LEVEL:
-            return purged
         if not purged or purged - self._purged:
             self.purge_round = now if purged else 0.0
         self._purged = purged

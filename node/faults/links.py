@@ -95,7 +95,7 @@ class FaultyLinks:
 
     # ------------------------------------------------------------------ router streams and relayed streams
     def accept_routers(self, handler: services.StreamHandler) -> services.StreamHandler:
-        """Wrap NodeService.pipe to shape both directions of a router's stream."""
+        """Wrap RouterStreams.pipe to shape both directions of a router's stream."""
         return self._accept(handler, lambda first: str(first.hello.router_id), is_router=True)
 
     def accept_relays(self, path: str, handler: services.StreamHandler) -> services.StreamHandler:

@@ -16,6 +16,7 @@ from node.base.disk_space import DiskSpace
 from node.base.interfaces import HostSettings, Links, Loop, stops_process
 from node.base.transaction_statistics import TransactionStatistics
 from node.hosting.colocated_reads import ColocatedReads
+from node.hosting.disk_health import DiskHealth
 from node.hosting.diverged_replicas import DivergedReplicas
 from node.hosting.known_catalog import KnownCatalog
 from node.hosting.latency_watch import LatencyWatch
@@ -42,7 +43,6 @@ from topology.catalog.records import CatalogRecords
 from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2, data_pb2, log_pb2
 from wire.data_pb2 import READ_COLOCATED
-from wire.levels import KNOWN_MEMBERSHIPS_LEVEL, SPLIT_QUERY_LEVEL
 from wire.operation_kinds import EVENTUAL_READS, STRONG_READS
 from wire.partition_messages import PartitionMessage
 
@@ -78,8 +78,6 @@ class NodeHost:
         self.partition_message_seen: Callable[[str], None] = lambda _sender: None
         timeout_s = settings.replication.election_timeout_max_s
         self.disk_reads = DiskReads(store.load, self._read_in_thread, loop.call_soon, clock.monotonic, timeout_s)
-        # The kind of disk operation that hangs, "sync" or "read", or None.
-        self.hung_operation: str | None = None
         self._range_slices = RangeSlices(
             lambda: loop.call_soon(self._read_ranges),
             clock.monotonic,
@@ -113,6 +111,7 @@ class NodeHost:
         turns = Turns(parts, self.replicas, self._routers, links, loop, metrics, self.message_arrived, stop_process)
         self._turns, self.manager, self.quiescence = turns, turns.manager, turns.quiescence
         self.latency_watch = LatencyWatch(parts, self.replicas, turns, links)
+        self.disk_health = DiskHealth(parts, self.replicas, turns, self.latency_watch)
         self.manager.births.on_pause = metrics.split_pause_seconds.observe
         self.diverged = DivergedReplicas(self.replicas, keep_copy, self._read_in_thread, self._replace_replica)
         # These are called for every message, append or response, so they are bound directly instead of wrapped.
@@ -229,8 +228,7 @@ class NodeHost:
             group = self._groups.get(group_id)
         if group is None:
             if not self.replicas.may_open(group_id, kind):
-                if self.level >= SPLIT_QUERY_LEVEL:
-                    self.manager.missed_splits.message_dropped(sender, group_id, kind)
+                self.manager.missed_splits.message_dropped(sender, group_id, kind)
                 return
             log.info("replica_opened", partition=group_id, leader=sender, term=message.term)
             group = self.manager.open(group_id, ())
@@ -243,7 +241,7 @@ class NodeHost:
             self.metrics.snapshot_bytes.inc(len(message.chunk))
         elif kind is Kind.HEARTBEAT and group.follower.has_dropped_chunk and self._admit_snapshot():
             group.follower.restart_snapshot(sender)
-        elif message.is_optional and (self.has_slow_disk or self.latency_watch.is_slow) and not self.hung_operation:
+        elif message.is_optional and self.disk_health.declines_leadership:
             text = f"declined to take over from {sender}, because its own disk or network is slow"
             group.engine.events.record_attempt("declined", text)
             return  # a refusal would also rule this node out for necessary transfers
@@ -339,43 +337,12 @@ class NodeHost:
             self.quiescence.end()
         elif self.quiescence.try_continue(now):
             return
-        self._check_disk(now)
+        self.disk_health.check(now, self.led_groups)
         self._turns.dirty.update(self.quiescence.due(now))
         if self._turns.has_work:
             self._turns.kick()
         elif not (is_reading or self._turns.syncs.durability.must_hold):
             self.quiescence.begin(now)
-
-    def _check_disk(self, now: float) -> None:
-        """Give up all leaderships while a disk operation is overdue. Heartbeats continue, so no follower notices."""
-        syncs, reads = self._turns.syncs, self.disk_reads
-        was_overdue = syncs.watch.is_overdue or reads.watch.is_overdue
-        is_sync_hung, is_read_hung = syncs.check_hung(now), reads.check_hung(now, self.led_groups)
-        overdue = "sync" if syncs.watch.is_overdue else "read" if reads.watch.is_overdue else None
-        if not (overdue or was_overdue):
-            return
-        self.hung_operation = "sync" if is_sync_hung else "read" if is_read_hung else None
-        is_hung = self.hung_operation is not None
-        if overdue == "sync" and (self.latency_watch.is_on or not is_hung):
-            # This node's vote would wait for the disk too, so only a voter that can do without it may take over. Until
-            # the cluster's level allows finding one, this node keeps leading unless the disk hangs.
-            self.latency_watch.hand_over(now, syncs.watch.poll(now))
-            overdue = None
-        for group_id, replica in self.replicas.items():
-            replica.group.election.is_disk_hung = is_hung
-            if overdue and replica.transfer.try_hand_over(now, can_commit=overdue != "sync", is_optional=not is_hung):
-                log.info("leadership_hand_over", partition=group_id, hung_operation=overdue)
-                self._turns.wake(group_id)
-
-    @property
-    def has_slow_disk(self) -> bool:
-        """Whether this node declines optional leadership transfers, because it would soon pass the leadership on."""
-        now = self._monotonic()
-        return self._turns.syncs.watch.is_slow(now) or self.disk_reads.watch.is_slow(now)
-
-    @property
-    def slow_disk_s_left(self) -> float:
-        return max(0.0, max(self._turns.syncs.watch.slow_until, self.disk_reads.watch.slow_until) - self._monotonic())
 
     # ------------------------------------------------------------------ the catalog
     @property
@@ -424,11 +391,11 @@ class NodeHost:
         The replica normally learns its group's voters from the catalog, but the catalog may have no leader either.
         """
         group = self.replicas.groups.get(group_id)
-        if group is None or group.leader_id is not None or self.level < KNOWN_MEMBERSHIPS_LEVEL:
+        if group is None or group.leader_id is not None:
             return
         # A recovered catalog may have lost the join of a voter, which the replica could then never reach.
         are_known = all(voter == self.settings.node_id or voter in self.directory.peers for voter in membership.voters)
-        if are_known and self.replicas.learn_membership(group_id, membership, self.level):
+        if are_known and self.replicas.learn_membership(group_id, membership):
             self._turns.kick()
 
     # ------------------------------------------------------------------ callbacks of the event loop

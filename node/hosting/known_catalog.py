@@ -11,7 +11,6 @@ from node.machine.catalog import CatalogPartitionState
 from replication.raft.replica import RaftReplica
 from topology.catalog.records import CatalogRecords, ChangesDoNotFit
 from wire import catalog_pb2
-from wire.levels import CATALOG_CHANGES_LEVEL
 
 # A replica gives up waiting for a leader after this many election timeouts.
 _WITHHELD_TIMEOUTS = 3
@@ -48,11 +47,6 @@ class KnownCatalog:
     @property
     def version(self) -> int:
         return self.records.version
-
-    def update_for(self, version: int, level: int) -> catalog_pb2.Catalog:
-        """Return what to send to a process that has `version` and supports `level`."""
-        records = self.records
-        return records.update_for(version if min(level, records.head.level) >= CATALOG_CHANGES_LEVEL else 0)
 
     def _follow_replica(self) -> None:
         if self.replicated is not None and not self.is_withheld:

@@ -20,7 +20,6 @@ from replication.raft.replica import RaftReplica
 from runtime.latency import SLOW_ANYWHERE_S, Latency, LoopLag, slow_above_s
 from runtime.logs import get_logger
 from wire.data_pb2 import LatencyReport, NodeStatus
-from wire.levels import LATENCIES_LEVEL
 
 log = get_logger()
 
@@ -51,10 +50,6 @@ class LatencyWatch:
         # Since when every sample has shown that another voter is clearly faster.
         self._behind_since = math.inf
         self._load = LoadDetector(self._interval_s)
-
-    @property
-    def is_on(self) -> bool:
-        return self._turns.manager.level >= LATENCIES_LEVEL
 
     @property
     def is_slow(self) -> bool:
@@ -101,7 +96,7 @@ class LatencyWatch:
 
     def timer(self, now: float) -> None:
         self.lag.fired(now - self._timer_due_at)
-        if now < self._next_ping_at or not self.is_on:
+        if now < self._next_ping_at:
             return
         self._next_ping_at = now + self._interval_s
         report = self._sample(now)

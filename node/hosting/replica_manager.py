@@ -1,7 +1,7 @@
 """Opens and closes a node's replicas, and passes each new catalog on to replicas and routers.
 
-Invariant: a new replica is given the state that the others already have: the connected peers, the routers' settings and
-the features of the cluster level.
+Invariant: a new replica is given the state that the others already have: the connected peers and the routers'
+settings.
 """
 
 from collections.abc import Callable
@@ -13,11 +13,10 @@ from node.hosting.replica_registry import NodeParts, Replicas
 from node.hosting.routers import Routers
 from node.hosting.surviving_children import SurvivingChildren
 from node.hosting.syncs import Syncs
-from node.storage.identity import has_format_of, raise_format
+from node.storage.identity import raise_format, stored_level
 from replication.batching.appends import SharedAppends
 from replication.raft.replica import RaftReplica
 from topology.placement.splits import child_hashes
-from wire.levels import HUNG_DISKS_LEVEL, LOG_CHECKS_LEVEL, SHARED_APPENDS_LEVEL, TRANSFER_CHECK_LEVEL
 
 
 class ReplicaManager:
@@ -33,9 +32,7 @@ class ReplicaManager:
         self._syncs = syncs
         self._shared_appends = shared_appends
         # The cluster level, which determines the messages and formats that may be used (wire.levels).
-        self.level = 0
-        # The first election after a power cut needs these checks, and may come before this node has a catalog.
-        self._checked_logs_before = has_format_of(parts.store, LOG_CHECKS_LEVEL)
+        self.level = stored_level(parts.store)
         # The peers whose streams are up, in the order in which they connected.
         self.connected_peers: dict[str, None] = {}
         self._child_hashes: dict[int, list[bytes]] = {}
@@ -49,18 +46,10 @@ class ReplicaManager:
         group, replica.state.births = replica.group, self.births
         replica.child_hashes = self._child_hashes.get(group_id, [])
         self._routers.update_replicas((group,))
-        self._enable_features(replica)
+        group.share_appends(self._shared_appends.add)
         for peer in self.connected_peers:
             group.peer_connected(peer)
         return group
-
-    def _enable_features(self, replica: Replica) -> None:
-        replica.transfer.can_check = self.level >= TRANSFER_CHECK_LEVEL
-        replica.group.election.may_refuse_temporarily = self.level >= HUNG_DISKS_LEVEL
-        if self._checked_logs_before or self.level >= LOG_CHECKS_LEVEL:
-            replica.group.journal.use_checksums()
-        if self.level >= SHARED_APPENDS_LEVEL:
-            replica.group.share_appends(self._shared_appends.add)
 
     def close(self, group_id: int) -> Replica:
         """Delete a replica from this node. The batch must be written before anything is read from the store."""
@@ -86,8 +75,6 @@ class ReplicaManager:
             if catalog.level > self.level:
                 self.level, needs_turn = catalog.level, True
                 raise_format(self._store, self.level)
-                for replica in self._replicas.values():
-                    self._enable_features(replica)
             self._child_hashes = child_hashes(catalog)
             for group_id, replica in self._replicas.items():
                 replica.child_hashes = self._child_hashes.get(group_id, [])

@@ -44,7 +44,6 @@ from runtime.hybrid_clock import HybridClock
 from runtime.logs import get_logger
 from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2
-from wire.levels import KNOWN_MEMBERSHIPS_LEVEL
 
 log = get_logger()
 
@@ -188,17 +187,17 @@ class Replicas(dict[int, Replica]):
         self.unplaced = self._placement.unplaced(self)
         has_stored = False
         for group_id, membership in self._placement.memberships.items():
-            has_stored = self.learn_membership(group_id, membership, catalog.level) or has_stored
+            has_stored = self.learn_membership(group_id, membership) or has_stored
         return has_stored
 
-    def learn_membership(self, group_id: int, membership: Membership, level: int) -> bool:
+    def learn_membership(self, group_id: int, membership: Membership) -> bool:
         """Adopt a committed membership if it is newer. Returns whether anything was added to the write batch."""
         if membership.index <= self.known_membership(group_id).index:
             return False
         self._known_memberships[group_id] = membership
         if group_id in self.groups:
             self.groups[group_id].recovery.set_known_membership(membership)
-        if membership.index <= 1 or level < KNOWN_MEMBERSHIPS_LEVEL:
+        if membership.index <= 1:
             return False
         put_known_membership(self._parts.store, group_id, membership)
         return True

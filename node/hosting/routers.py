@@ -40,7 +40,7 @@ class Routers:
     def push_catalog(self, session: RouterSession) -> None:
         """Send a router what it lacks of the catalog."""
         if self._catalog.version:
-            session.push_catalog(self._catalog.update_for(session.sent_catalog_version(), session.level))
+            session.push_catalog(self._catalog.records.update_for(session.sent_catalog_version()))
 
     def publish_catalog(self) -> None:
         """Send a new catalog to all routers, and apply its read settings to the replicas."""

@@ -31,14 +31,11 @@ class Transfer:
         "_reason",
         "_refused",
         "_target",
-        "can_check",
         "paused_until",
     )
 
     def __init__(self, group: RaftReplica) -> None:
         self._group = group
-        # Whether every node supports the first step. Otherwise every voter is assumed to be able to win.
-        self.can_check = False
         # The deadlines of the two steps. Each is 0 unless its step is in progress.
         self._checking_until = 0.0
         self.paused_until = 0.0
@@ -62,7 +59,6 @@ class Transfer:
         target: str | None,
         reason: str,
         *,
-        can_commit: bool = True,
         is_optional: bool = False,
         has_alternative: bool = False,
     ) -> None:
@@ -79,35 +75,28 @@ class Transfer:
         quick_s = self._group.parts.settings.election_timeout_min_s / 2
         check_s = quick_s if is_optional or has_alternative else TRANSFER_CHECK_S
         self._target, self._is_invited, self._checking_until = target, False, now + check_s + self._slack_s()
-        self._can_commit, self._reason = can_commit, reason
-        if self.can_check:
-            leader.check_transfer(target, is_optional=is_optional)
-        else:
-            leader.electable.update(self._group.members.other_voters)
+        self._can_commit, self._reason = True, reason
+        leader.check_transfer(target, is_optional=is_optional)
         self.pause_if_electable(now)
 
-    def try_hand_over(self, now: float, *, can_commit: bool, is_optional: bool) -> bool:
-        """Start a transfer because of the disk, if a follower could take over. Return whether one was started.
-
-        A leader that cannot commit does not wait for its entries in flight. Its successor commits them.
-        """
+    def try_hand_over(self, now: float, *, is_optional: bool) -> bool:
+        """Start a transfer because of slow reads, if a follower could take over. Return whether one was started."""
         group = self._group
         if not group.is_leader or self.paused_until or now < self._hand_over_at:
-            return False
-        if is_optional and not self.can_check:
             return False
         if not any(group.is_nearly_caught_up(voter) for voter in group.members.transfer_candidates):
             return False
         self._hand_over_at = now + HAND_OVER_RETRY_S
         reason = f"its own disk is {'slow' if is_optional else 'not responding'}"
-        self.start(now, None, reason, can_commit=can_commit, is_optional=is_optional)
+        self.start(now, None, reason, is_optional=is_optional)
         return True
 
     def try_hand_over_to(self, now: float, target: str) -> bool:
         """Start a transfer to a faster voter. Return whether it was started.
 
         It skips the first step, which a slow link would delay: the target is known to have a majority. It replaces a
-        transfer that is still waiting for this leader's slow commits, but no other.
+        transfer that is still waiting for this leader's slow commits, but no other. The successor commits the entries
+        in flight.
         """
         leader = self._group.leader
         waits_for_commits = self._can_commit and not self._is_invited

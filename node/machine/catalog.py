@@ -12,7 +12,6 @@ from node.machine.generation import Generation
 from node.machine.history import History
 from node.machine.state import PartitionState
 from node.storage import keyspace
-from node.storage.identity import raise_format
 from replication.ports import Family, Store
 from runtime.hybrid_clock import HybridClock
 from topology.catalog.state_machine import CatalogState
@@ -44,8 +43,6 @@ class CatalogPartitionState(PartitionState):
         self.catalog.records.end_update()
         head = catalog_pb2.Catalog.FromString(own.get(keyspace.CATALOG, b""))
         self._is_one_record = head.level < CATALOG_CHANGES_LEVEL or bool(head.tables or head.streams)
-        if not self._is_one_record:
-            raise_format(self._store, CATALOG_CHANGES_LEVEL)
         self._changed()
 
     def _new_applier(self) -> EntryApplier:
@@ -75,9 +72,6 @@ class CatalogPartitionState(PartitionState):
         if self._is_one_record:
             self._store.put(Family.DATA, key, self.catalog.snapshot())
         else:
-            if was_one_record:
-                # An older program would take the head for a catalog without tables.
-                raise_format(self._store, CATALOG_CHANGES_LEVEL)
             self._store.put(Family.DATA, key, records.head.SerializeToString(deterministic=True))
             for record_id in records.ids() if was_one_record else [*replaced.tables, *replaced.streams]:
                 if value := records.with_records(_NO_HEAD, [record_id]).SerializeToString(deterministic=True):

@@ -24,7 +24,7 @@ from topology.settings.cluster import ClusterSettings
 from topology.settings.loader import load_settings
 from wire import catalog_pb2, data_pb2
 from wire.http2.unary import UnaryChannel
-from wire.levels import MEMBERSHIP_LEVEL, needs_finished_upgrade
+from wire.levels import rolling_refusal
 from wire.tls_roles import NODE
 
 JOIN_TIMEOUT_S: Final = 20.0
@@ -132,8 +132,8 @@ async def _wait_for_cluster(seeds: list[str], open_channel: OpenChannel, *, has_
             "--join needs the gRPC address of a running node"
             + ("" if has_tls else ", and --certificates if it uses TLS")
         ) from None
-    if status.cluster_level < MEMBERSHIP_LEVEL:
-        raise JoinFailed(needs_finished_upgrade("Additional nodes"))
+    if too_old := rolling_refusal([status]):
+        raise JoinFailed(too_old)
     return status
 
 

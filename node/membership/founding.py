@@ -14,14 +14,14 @@ import asyncio
 import contextlib
 import itertools
 import os
-from collections.abc import Callable, Container, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from functools import partial
 from typing import Final
 
 import orjson
 
 from node.membership.joining import CALL_TIMEOUT_S, RETRY_S, fetch_status
-from node.storage.identity import DataMismatch, has_format_of
+from node.storage.identity import DataMismatch
 from replication.log.marks import read_mark
 from replication.ports import Family, Store, StoreReader
 from runtime.logs import get_logger
@@ -29,10 +29,10 @@ from topology.base.ring import PARTITIONS_MAX
 from topology.settings.certificates import certificates_of
 from topology.settings.cluster import ClusterSettings, NodeSettings
 from topology.status.lost_writes import awaiting_founders
-from wire import data_pb2, services
+from wire import catalog_pb2, data_pb2, services
 from wire.http2.server import PipeServer
 from wire.http2.unary import UnaryChannel
-from wire.levels import DIRECTORY_IDS_LEVEL, LEVEL
+from wire.levels import LEVEL
 from wire.tls_roles import NODE
 
 log = get_logger()
@@ -49,16 +49,12 @@ def stored_directories(store: StoreReader) -> dict[str, int]:
     return dict(orjson.loads(store.get(Family.META, _KEY) or b"{}"))
 
 
-def identify_directory(store: Store, node_id: str, number: int, *, is_new: bool) -> None:
-    """Give a founder's data directory the id `number`, unless it already has an id or the node has ever lost data.
-
-    A directory that an earlier release created gets its id when the node first starts after the upgrade has finished.
-    """
+def identify_directory(store: Store, node_id: str, number: int) -> None:
+    """Give a founder's data directory the id `number`, unless it already has an id or the node has ever lost data."""
     ids = stored_directories(store)
-    is_due = is_new or has_format_of(store, DIRECTORY_IDS_LEVEL)
     # A data loss marks every possible group id, and an unused id keeps its mark forever.
     has_lost_data = read_mark(store, PARTITIONS_MAX) is not None
-    if is_due and node_id not in ids and not has_lost_data:
+    if node_id not in ids and not has_lost_data:
         store.put(Family.META, _KEY, orjson.dumps(ids | {node_id: number}))
         store.write_batch()
         store.sync()
@@ -110,10 +106,10 @@ class FirstDirectories:
         return ""
 
 
-async def _founder_statuses(
-    settings: ClusterSettings, node_id: str, cluster_id: str, timeout_s: float
+async def other_statuses(
+    settings: ClusterSettings, node_id: str, cluster_id: str, timeout_s: float, joined: Iterable[catalog_pb2.Node] = ()
 ) -> list[data_pb2.NodeStatus]:
-    """The status of the other founders that respond in time. One that has just restarted reports no catalog yet."""
+    """The status of the other founders and `joined` nodes that respond in time. After a restart, it has no catalog."""
     open_channel = partial(UnaryChannel, certificates=certificates_of(settings, NODE, node_id))
 
     async def status_of(address: str) -> data_pb2.NodeStatus | None:
@@ -121,7 +117,8 @@ async def _founder_statuses(
             return await asyncio.wait_for(fetch_status(address, open_channel), timeout_s)
         return None
 
-    replies = await asyncio.gather(*(status_of(node.address) for node in settings.nodes if node.id != node_id))
+    addresses = {node.id: node.address for node in joined} | {node.id: node.address for node in settings.nodes}
+    replies = await asyncio.gather(*(status_of(address) for other, address in addresses.items() if other != node_id))
     return [status for status in replies if status is not None and status.cluster_id == cluster_id]
 
 
@@ -146,7 +143,7 @@ async def await_founders(settings: ClusterSettings, node: NodeSettings, cluster_
     await server.start()
     try:
         for attempt in itertools.count():
-            for status in await _founder_statuses(settings, node.id, cluster_id, CALL_TIMEOUT_S):
+            for status in await other_statuses(settings, node.id, cluster_id, CALL_TIMEOUT_S):
                 if node.id in status.founders_met or node.id in status.first_directories:
                     raise DataMismatch(
                         f"node {node.id} has run in this cluster before, but its data directory is empty; "
@@ -168,7 +165,7 @@ async def check_restart(settings: ClusterSettings, node_id: str, cluster_id: str
     The routers of that cluster must not see this node's data.
     """
     if known := stored_directories(store):
-        for status in await _founder_statuses(settings, node_id, cluster_id, RESTART_TIMEOUT_S):
+        for status in await other_statuses(settings, node_id, cluster_id, RESTART_TIMEOUT_S):
             # A node that has founded nothing yet stops itself when this node connects.
             has_cluster = status.catalog_version or any(replica.applied_index > 1 for replica in status.replicas)
             if has_cluster and (differing := _differing(known, status.first_directories)):

@@ -14,7 +14,6 @@ from topology.placement import balance, nodes
 from topology.placement.spare_cpu import NodeLoad
 from wire import catalog_pb2 as pb
 from wire import data_pb2
-from wire.levels import JOINT_MOVES_LEVEL, MEMBERSHIP_LEVEL, STALLED_MOVES_LEVEL
 
 # A longer gap between two calls means that this process was paused, which must not count against other nodes.
 _STEP_MAX_S: Final = 2.0
@@ -47,8 +46,6 @@ class Planner:
         """Return the commands to propose next. `connected` holds this node and the peers that it is connected to."""
         step_s = 0.0 if self._planned_at is None else min(_STEP_MAX_S, now - self._planned_at)
         self._planned_at = now
-        if catalog.level < MEMBERSHIP_LEVEL:
-            return []
         latest = {report.node_id: report for report in reports}
         removals = self._removals(catalog, latest)
         silent = [node.id for node in catalog.nodes if node.id not in latest]
@@ -59,16 +56,13 @@ class Planner:
         ]
         self._uninformed_s = {node_id: self._uninformed_s.get(node_id, 0.0) + step_s for node_id in uninformed}
         sizes = {one: size for report in latest.values() for one, size in report.partition_bytes.items()}
-        leaderless: set[int] = set()
-        if catalog.level >= STALLED_MOVES_LEVEL:
-            led = {one.partition: one for report in latest.values() for one in report.led}
-            leaderless = {one.id for one in catalog.partitions if one.id not in led}
-            if marks := self._stalls.marks(catalog, led, step_s):
-                return marks
-        if catalog.level >= JOINT_MOVES_LEVEL:
-            zones = {node.az for node in catalog.nodes if self._silent_s.get(node.id, 0.0) < ZONE_TIMEOUT_S}
-            if cancellations := balance.cancel_moves_into_outage(catalog, zones, leaderless):
-                return cancellations
+        led = {one.partition: one for report in latest.values() for one in report.led}
+        leaderless = {one.id for one in catalog.partitions if one.id not in led}
+        if marks := self._stalls.marks(catalog, led, step_s):
+            return marks
+        zones = {node.az for node in catalog.nodes if self._silent_s.get(node.id, 0.0) < ZONE_TIMEOUT_S}
+        if cancellations := balance.cancel_moves_into_outage(catalog, zones, leaderless):
+            return cancellations
         changes = [*self._losses(catalog), *_reported_changes(catalog, latest), *removals]
         changes += _disk_changes(catalog, latest, sizes)
         commands = [pb.CatalogCommand(change_node=change) for change in changes]

@@ -48,8 +48,7 @@ class MembershipService:
         if too_old := levels.join_refusal(request.level, self._host.level):
             return data_pb2.NodeReply(reason=too_old)
         reply = await self._apply(catalog_pb2.CatalogCommand(add_node=catalog_pb2.AddNode(node=request.node)), context)
-        may_forward = not request.forwarded_by and self._host.level >= levels.FORWARDED_JOINS_LEVEL
-        if may_forward and reply.leader in self._host.directory.peers:
+        if not request.forwarded_by and reply.leader in self._host.directory.peers:
             request.forwarded_by, address = self._host.settings.node_id, self._host.directory.peers[reply.leader]
             call = partial(call_node, timeout_s=FORWARD_TIMEOUT_S, shape=partial(self._shape_call, reply.leader))
             with suppress(JoinFailed):

@@ -20,7 +20,6 @@ from node.storage.errors import StoreError
 from runtime.clock import Clock
 from wire import catalog_pb2, log_pb2
 from wire import data_pb2 as pb
-from wire.levels import COMPARISONS_LEVEL, needs_finished_upgrade
 
 COMPARISONS_MAX: Final = 4
 IDLE_S_MAX: Final = 60.0
@@ -59,8 +58,6 @@ class ComparisonService:
             reply.names.CopyFrom(_without_secrets(self._host.catalog_records.whole()))
         elif request.step == pb.COMPARE_READ:
             problem = await self._read_page(request.comparison_id, reply)
-        elif self._host.level < COMPARISONS_LEVEL:
-            problem = needs_finished_upgrade("The comparison of running replicas")
         elif request.partition not in self._host.replicas:
             problem = "the node holds no replica of the partition"
         elif request.step == pb.COMPARE_PROPOSE:

@@ -11,15 +11,17 @@ from typing import NoReturn
 import uvloop
 
 from node.encryption.keys import check_store_keys, keys_in
-from node.membership.founding import await_founders, check_restart
+from node.hosting.node_directory import stored_nodes
+from node.membership.founding import await_founders, check_restart, other_statuses
 from node.membership.home import removal_mark
+from node.membership.joining import CALL_TIMEOUT_S
 from node.process.configuration import DAMAGE_OPTION, EXIT_UNSAFE, EXIT_USAGE, StartOptions, memory_plan
 from node.process.wiring import NodeProcess, stop_now
 from node.storage.boots import BOOT_KEY
 from node.storage.damaged_store import SetAsideFailed, must_rebuild, note_damage, noted_damage, set_aside
 from node.storage.errors import StoreDamaged, StoreError
 from node.storage.flushing import slots_of_zone
-from node.storage.identity import DataMismatch, identity_in
+from node.storage.identity import DataMismatch, has_old_format, identity_in
 from node.storage.rocks import RocksStore
 from replication.invariants import RaftInvariantBroken
 from replication.log.records import JournalCorrupt
@@ -30,6 +32,7 @@ from runtime.files import is_empty
 from runtime.root_key import RootKeyUnavailable, open_root_key
 from runtime.stopping import exiting_without
 from topology.catalog.founding import bootstrap_catalog
+from wire.levels import rolling_refusal
 
 log = logs.get_logger()
 
@@ -87,6 +90,8 @@ def run(start: StartOptions) -> None:
         log.error("store_damaged", folder=str(start.folder), reason=store.cut)
 
     async def serve() -> None:
+        if has_old_format(store) and not is_first_start:
+            await _refuse_older_peers(start, store)
         if may_found and not (is_first_start or store.cut) and identity_in(store) is None:
             await await_founders(start.settings, start.node, start.cluster_id)
         elif start.enrollment is None:
@@ -108,6 +113,14 @@ def run(start: StartOptions) -> None:
     store.sync()
     store.close()
     log.info("node_stopped")
+
+
+async def _refuse_older_peers(start: StartOptions, store: RocksStore) -> None:
+    """Raise DataMismatch if nodes below the floor are running, while their release can still open this store."""
+    joined = stored_nodes(store).nodes
+    statuses = await other_statuses(start.settings, start.node.id, start.cluster_id, CALL_TIMEOUT_S, joined)
+    if reason := rolling_refusal(statuses):
+        raise DataMismatch(reason)
 
 
 def _close_damaged(store: RocksStore) -> None:

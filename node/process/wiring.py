@@ -44,12 +44,14 @@ from node.monitoring.readiness import Readiness
 from node.monitoring.store_metrics import StoreCollector
 from node.process.configuration import EXIT_UNSAFE, EXIT_USAGE, StartOptions, host_settings
 from node.process.grpc_service import NodeService, transfer_all
+from node.process.router_streams import RouterStreams
+from node.process.status_service import StatusService
 from node.process.uv_loop import UvLoop
 from node.relay.wiring import NodeRelay
 from node.storage.boots import has_lost_power, record_boot
 from node.storage.compactor import Compactor, gauge_of
 from node.storage.damaged_store import copy_aside, is_damage, note_damage, rebuild_begun
-from node.storage.identity import DataMismatch, claim, identity_in
+from node.storage.identity import DataMismatch, claim, identity_in, raise_format
 from node.storage.replica_sizes import Disk, estimate
 from node.storage.rocks import RocksStore
 from replication.invariants import RaftInvariantBroken
@@ -123,10 +125,11 @@ def _claim(start: StartOptions, store: RocksStore, partitions: dict[int, tuple[s
     # The store itself now records that it is being rebuilt.
     rebuild_begun(start.folder)
     if enrollment is None:
-        identify_directory(store, start.node.id, random.SystemRandom().getrandbits(63), is_new=is_new)
+        identify_directory(store, start.node.id, random.SystemRandom().getrandbits(63))
     else:
         if enrollment.layout.version > stored_nodes(store).version:
             store_nodes(store, enrollment.layout)
+            raise_format(store, enrollment.layout.level)
             store.write_batch()
             store.sync()
         enrollment.reach("member")
@@ -174,23 +177,11 @@ class NodeProcess:
             self.host, clock, lambda: self.control.confirmed_at, self.control.changed, self._readiness.routers_reach
         )
         self.sweeper = ExpirySweeper(self.host, clock, settings.background.ttl_sweep_interval_ms / 1000)
-        self.service = NodeService(
-            self.host,
-            self.control,
-            self.sweeper,
-            az=node.az,
-            cluster_id=start.cluster_id,
-            clock=clock,
-            pacer=self.pacer,
-            operations_in_flight_max=settings.limits.operations_in_flight_max,
-            connected_peers=lambda: sorted(peer for peer, link in self.links.links.items() if link.is_up),
-            open_channel=self._open_channel,
-            faults=self.faults,
-            damage=damage,
-            is_disk_full=self._is_disk_full,
-            settings_json=shared_settings(settings),
-            first_directories=self._directories.ids,
-        )
+        in_flight_max = settings.limits.operations_in_flight_max
+        self.routers = RouterStreams(self.host, self.control, az=node.az, pacer=self.pacer, in_flight_max=in_flight_max)
+        self.statuses = self._create_statuses(damage)
+        parts = self.host, self.control, self.sweeper, self.routers, self.statuses
+        self.service = NodeService(*parts, clock=clock, open_channel=self._open_channel, faults=self.faults)
         self.peers = PeerService(
             node_id=node.id,
             cluster_id=start.cluster_id,
@@ -202,6 +193,20 @@ class NodeProcess:
             cluster_level=lambda: self.host.manager.level,
             on_peer_address=self.host.directory.note_address,
             compare_directories=self._directories.compare,
+        )
+
+    def _create_statuses(self, damage: str) -> StatusService:
+        return StatusService(
+            self.host,
+            self.control,
+            az=self.start.node.az,
+            clock=self._clock,
+            connected_peers=lambda: sorted(peer for peer, link in self.links.links.items() if link.is_up),
+            is_disk_full=self._is_disk_full,
+            faults=self.faults,
+            damage=damage,
+            settings_json=shared_settings(self.start.settings),
+            first_directories=self._directories.ids,
         )
 
     def _is_disk_full(self) -> bool:
@@ -230,7 +235,7 @@ class NodeProcess:
 
     def _create_readiness(self) -> Readiness:
         return Readiness(
-            lambda: self.service.own_status(),
+            lambda: self.statuses.own_status(),
             lambda address: describe([address], self._open_channel),
             self.host.directory.peers,
             self.host.directory.other_clocks,
@@ -287,7 +292,7 @@ class NodeProcess:
     def _handlers(self) -> tuple[grpc.GenericRpcHandler, ...]:
         pipe: services.StreamHandler = self.peers.pipe
         fault_handlers: list[grpc.GenericRpcHandler] = []
-        relays = self._relay.handlers(self.service.pipe, self.service.report)
+        relays = self._relay.handlers(self.routers.pipe, self.service.report)
         if self.faults is not None:
             pipe = self.faults.links.accept_peers(pipe)
             relays = {path: self.faults.links.accept_relays(path, handler) for path, handler in relays.items()}

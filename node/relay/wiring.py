@@ -36,7 +36,6 @@ class NodeRelay:
             services.RELAY_NODE,
             addresses=lambda: host.directory.peers,
             neighbors=lambda: host.manager.connected_peers,
-            level=lambda: host.level,
             open_channel=open_channel,
             tasks=tasks,
             shape=shape,

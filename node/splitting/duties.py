@@ -11,7 +11,6 @@ from node.machine.lineage import Lineage
 from topology.placement import splits
 from topology.placement.moves import find
 from wire import catalog_pb2, data_pb2, log_pb2
-from wire.levels import CHILD_COMMITS_LEVEL, CHILD_QUERY_LEVEL
 
 
 def next_split(
@@ -73,7 +72,7 @@ def unconfirmed_child(host: NodeHost, parent_id: int) -> int:
             or (group is not None and group.commit_index > split.index)
             or (record is not None and record.generation > 1)  # the child has committed a move
         )
-        if not is_confirmed and host.level >= CHILD_COMMITS_LEVEL and (group is None or group.leader_id is None):
+        if not is_confirmed and (group is None or group.leader_id is None):
             # The link to the child's leader may be cut.
             peers = [
                 node.id for node in catalog.nodes if not node.lost and node.id in parent.group.members.other_voters
@@ -88,7 +87,7 @@ def unconfirmed_child(host: NodeHost, parent_id: int) -> int:
 def _child_exists(host: NodeHost, catalog: catalog_pb2.Catalog, parent_id: int, child_id: int) -> bool | None:
     """Return whether a replica of the child is left from a split that the parent has lost, or None if not yet known."""
     child = find(catalog, child_id)
-    if child is None or host.level < CHILD_QUERY_LEVEL:
+    if child is None:
         return False
     parent = host.group(parent_id)
     lost = {node.id for node in catalog.nodes if node.lost}
@@ -107,7 +106,7 @@ def start_splits(host: NodeHost, catalog: catalog_pb2.Catalog, now: float) -> No
             and (partition.split.child or partition.id in parents)
         ):
             split = next_split(catalog, partition, replica.state.lineage)
-            # The child would inherit the voters of an unfinished move. Below level 12, two of them can share a zone.
+            # The child would inherit the voters of an unfinished move.
             if split is not None and set(replica.group.membership.voters) == set(partition.replicas):
                 child_exists = _child_exists(host, catalog, partition.id, split.child)
                 if child_exists is not None:

@@ -25,7 +25,6 @@ from topology.placement.spare_cpu import nodes_with_spare_cpu
 from topology.placement.split_policy import Sample, plan_split, splittable_from_ms
 from wire import catalog_pb2 as pb
 from wire import data_pb2
-from wire.levels import SPLITS_LEVEL
 
 PERIOD_S: Final = 2.0
 # Sizes are checked often enough for a partition that grows at this rate.
@@ -95,9 +94,8 @@ class SplitWatch:
 
     def add_to(self, report: data_pb2.NodeReport) -> None:
         """Add this node's load and its requested splits to `report`."""
-        if self._host.level >= SPLITS_LEVEL:
-            report.machine_id, report.cpu_percent = self._machine_id, self._cpu_percent
-            report.wanted_splits.extend(self._wanted)
+        report.machine_id, report.cpu_percent = self._machine_id, self._cpu_percent
+        report.wanted_splits.extend(self._wanted)
 
     def describe(self, replicas: Iterable[data_pb2.ReplicaStatus]) -> None:
         """Fill in the size and load of those `replicas` that this node leads."""

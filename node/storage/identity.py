@@ -13,21 +13,16 @@ from replication.log.marks import mark_lost_tail, mark_rebuilding, read_mark
 from replication.ports import Family, Store, StoreReader
 from topology.base.ring import PARTITIONS_MAX
 from topology.settings.account import account_in
-from wire.levels import LEVEL, STORAGE_FORMATS, storage_format
+from wire.levels import FLOOR, LEVEL, STORAGE_FORMATS
 
 _KEY = b"identity"
 _ALL_GROUPS = range(PARTITIONS_MAX + 1)
-# The storage format, which keeps an older release from misreading a directory. A directory without a number is format
-# 1. Format 2 added sized records (docs/decisions/0010), 3 the request ids of applied writes (docs/decisions/0018), 4
-# journal checksums (docs/decisions/0017), 5 group membership in and next to the log (docs/decisions/0013), and 6 the
-# cluster level in the catalog (docs/decisions/0027).
-STORAGE_FORMAT = storage_format(LEVEL)
+# The storage format keeps an older release from misreading a directory (docs/decisions/0027).
+STORAGE_FORMAT = STORAGE_FORMATS[LEVEL]
 # These formats need no conversion. Request ids start out empty, records without a checksum are read unchecked, a group
 # without a membership record uses the initial placement, a catalog without a level is at level 0, and missing
-# transaction or stream records mean that there were none.
-READABLE_FORMATS = (2, 3, 4, *STORAGE_FORMATS.values())
-# The format of a new store, which every release in a rolling upgrade can read. `raise_format` raises it later.
-_FIRST_FORMAT = storage_format(0)
+# transaction or stream records mean that there were none. A directory without a number is format 1.
+READABLE_FORMATS = range(2, STORAGE_FORMAT + 1)
 
 
 class DataMismatch(Exception):
@@ -51,7 +46,7 @@ def claim(
 ) -> None:
     """Record that an empty store belongs to this node, or check that a used store does.
 
-    `partitions` holds each group's initial members.
+    `partitions` holds each group's initial members. Afterwards no program below the floor can open the store.
 
     A `rebuild_nonce` (64 random bits) means that the node has lost all its data. The write that claims the empty store
     then also adds rebuild marks, so that no replica votes before it is rebuilt. Every possible group gets a mark,
@@ -63,7 +58,7 @@ def claim(
     Raises DataMismatch with a message that explains the difference and the remedy.
     """
     hosted = {str(group_id): list(members) for group_id, members in sorted(partitions.items()) if node_id in members}
-    wanted = {"node": node_id, "cluster": cluster_id, "groups": hosted, "format": _FIRST_FORMAT}
+    wanted = {"node": node_id, "cluster": cluster_id, "groups": hosted, "format": STORAGE_FORMATS[FLOOR]}
     stored = identity_in(store)
     if stored is None:
         if rebuild_nonce is not None:
@@ -103,20 +98,28 @@ def claim(
             "cannot rebuild this node because its data is intact; "
             "start it without --rebuild, or move its data directory away first"
         )
-    if stored["format"] < _FIRST_FORMAT:
-        store.put(Family.META, _KEY, orjson.dumps(wanted))
+    if has_old_format(store):
+        raise_format(store, FLOOR)
         store.write_batch()
         store.sync()
 
 
-def has_format_of(store: StoreReader, level: int) -> bool:
-    """Whether the store's format shows that the cluster has reached `level`."""
-    stored = identity_in(store)
-    return stored is not None and stored["format"] >= storage_format(level)
+def _format_of(store: StoreReader) -> int:
+    return int((identity_in(store) or {}).get("format", 0))
+
+
+def has_old_format(store: StoreReader) -> bool:
+    """Whether the store has not been claimed at the floor's format, so that older programs may run in its cluster."""
+    return _format_of(store) < STORAGE_FORMATS[FLOOR]
+
+
+def stored_level(store: StoreReader) -> int:
+    """Return the level that the store's format shows the cluster to have reached, and at least the floor."""
+    return max((level for level, number in STORAGE_FORMATS.items() if number <= _format_of(store)), default=FLOOR)
 
 
 def raise_format(store: Store, level: int) -> None:
     """Add the storage format for `level` to the batch, so that it is on disk no later than any record that needs it."""
     stored = identity_in(store)
-    if stored is not None and stored["format"] < storage_format(level):
-        store.put(Family.META, _KEY, orjson.dumps(stored | {"format": storage_format(level)}))
+    if stored is not None and stored["format"] < STORAGE_FORMATS.get(level, 0):
+        store.put(Family.META, _KEY, orjson.dumps(stored | {"format": STORAGE_FORMATS[level]}))

@@ -4,7 +4,6 @@ Under load, nearly every turn gives each group one new entry, for a follower tha
 
 Invariants: each record is equivalent to an APPEND of one entry, or to an APPEND_OK. The acknowledgement is sent after
 the sync that covers the entries. A record that does not qualify for the fast path is handled as the equivalent message.
-These messages are sent only in a cluster that has reached `wire.levels.SHARED_APPENDS_LEVEL`.
 """
 
 from collections.abc import Callable, Mapping

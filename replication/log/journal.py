@@ -9,7 +9,7 @@ Records:
 - LOG `group(4) index(8)` -> `version(1) crc(4) term(8) payload`
 - META `h group(4)` -> `version(1) crc(4) term(8) vote`: the hard state
 - META `b group(4)` -> `version(1) crc(4) index(8) term(8)`: the base, which is the entry before the first one kept.
-  From level 13 on, the entry's `checksum(4)` follows if it is known.
+  The entry's `checksum(4)` follows if it is known.
 - META `l group(4)` -> `version(1) crc(4) ms(8)`: the time since which writes may be missing
 """
 
@@ -113,8 +113,6 @@ class GroupJournal(Journal):
             host.journal_changed(group_id)
         # After a recovery from quorum loss, the Unix time in ms since which writes may be missing. Otherwise 0.
         self.missing_since_ms = decode_loss(store.get(Family.META, loss_key(group_id)), group_id)
-        # Whether checksums of entries may be sent and stored, which needs level 13.
-        self.uses_checksums = False
         self.base_checksum = 0
         self._load()
         self._cache_ends()
@@ -167,20 +165,17 @@ class GroupJournal(Journal):
             raise broken(self._group_id, f"entry {index} is outside the log {self.first_index}..{self.last_index}")
         return self.entries[index - self.first_index].term
 
-    def use_checksums(self) -> None:
-        self.uses_checksums = True
-
     def checksum_at(self, index: int) -> int:
-        """The checksum of the entry at `index`, or 0 if it is unknown or may not be used yet."""
+        """The checksum of the entry at `index`, or 0 if it is unknown."""
         if index == self.first_index:
             return self.base_checksum
-        return checksum_of(self.entries[index - self.first_index].command) if self.uses_checksums else 0
+        return checksum_of(self.entries[index - self.first_index].command)
 
     def spilled_checksum(self, entry: LogEntry) -> int:
         """Like `checksum_at`, for an entry that `spill.read` has returned."""
         if entry.index == self.spill.segments[0].base.index:
             return self.spill.segments[0].base_checksum
-        return checksum_of(entry.command) if self.uses_checksums else 0
+        return checksum_of(entry.command)
 
     def has(self, index: int, term: int, checksum: int) -> bool:
         """Whether the log has this entry, counting the base. An unknown checksum matches any other."""

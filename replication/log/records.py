@@ -25,7 +25,7 @@ RECORD_VERSION: Final = 2
 FIRST_POSITION: Final = (1, 0)
 # pysyncobj's command type for an entry with a state machine payload.
 REGULAR: Final = b"\x00"
-# The type of a term's first entry. From level 13 on, a random number follows it, which makes the entry unique.
+# The type of a term's first entry. A random number makes the entry unique, except in the logs of older releases.
 NO_OP: Final = b"\x01"
 
 

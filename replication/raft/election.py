@@ -51,8 +51,6 @@ class Election:
         self._accepts_transfer = True
         # Set by the host. This replica then refuses transfers, and campaigns only after the others have had their turn.
         self.is_disk_hung = False
-        # Set by the host from level 12 on. An older leader treats a refusal as final until the stream reconnects.
-        self.may_refuse_temporarily = False
         # The voters that have responded to this replica's latest TRANSFER_POLL.
         self._polled: set[str] = set()
         # When this replica last voted or gave way to another candidate, unless that election has had a winner.
@@ -211,9 +209,9 @@ class Election:
         if message.term != self._engine.term or leader != self._engine.leader_id:
             return False
         is_eligible = self._accepts_transfer and self.may_lead
-        if is_eligible and not self.is_disk_hung and not (is_behind and self.may_refuse_temporarily):
+        if is_eligible and not self.is_disk_hung and not is_behind:
             return True
-        self._refuse_transfer(leader, message.term, responds=self.may_refuse_temporarily or not is_eligible)
+        self._refuse_transfer(leader, message.term, responds=True)
         return False
 
     def campaign(self, kind: Kind, *, is_transfer: bool = False) -> None:

@@ -11,7 +11,6 @@ import math
 from replication.group import ReplicaParts
 from replication.invariants import broken
 from replication.log.journal import MEMBERSHIP
-from replication.log.records import FIRST_POSITION
 from replication.messages import Kind, LogEntry, Message
 from replication.raft.append_guard import AppendAction, check_append
 from replication.raft.delayed_commits import DelayedCommits
@@ -39,8 +38,6 @@ class Follower:
         self._checks = checks
         # The last term in which this log was found to match the leader's.
         self.matched_term = 0
-        # The last term in which this replica has asked the leader for checksums.
-        self._asked_term = 0
         # The term and the last index of the appends that were ignored after a pre-vote.
         self._last_ignored = (0, 0)
         # Whether a leader has contradicted a committed entry, and no leader has confirmed this log since.
@@ -135,14 +132,6 @@ class Follower:
             self._reject(leader, message, durable=True)
             return
         index, log_term, entries, checksum = message.index, message.log_term, message.entries, message.log_checksum
-        if checksum:
-            # The cluster has reached the level, even if this node has lost its record of that.
-            journal.use_checksums()
-        elif self._must_ask_for_checksums(message):
-            self._asked_term = term
-            engine.accept_leader(leader, term)
-            self._send_committed(leader, engine.known_commit_index)
-            return
         if entries and not checksum and self._continues_log(leader, term, index, log_term):
             engine.append_to_end(entries, message.commit_index, now)
         else:
@@ -245,19 +234,6 @@ class Follower:
             log.error("log_conflict", partition=self._parts.group_id, leader=leader, index=index)
         self.matched_term, self.has_conflict = 0, True
         self._checks.note_conflict(leader, index)
-        self._send_committed(leader, index)
-
-    def _must_ask_for_checksums(self, append: Message) -> bool:
-        """Whether an append without a checksum may come from a leader that has lost its record of the cluster level.
-
-        The replica asks once per term, because the leader's base may have no checksum.
-        """
-        journal = self._journal
-        if append.term == self.matched_term or append.term == self._asked_term or not journal.uses_checksums:
-            return False
-        return append.index > FIRST_POSITION[0] and journal.has(append.index, append.log_term, 0)
-
-    def _send_committed(self, leader: str, index: int) -> None:
         entry, is_rebuilding = self._checks.describe(index), self._journal.is_rebuilding
         response = Message(Kind.APPEND_REJECTED, self._engine.term, is_rebuilding=is_rebuilding, committed=entry)
         self._members.send(leader, response, durable=True)
@@ -299,8 +275,6 @@ class Follower:
         engine, self._snapshot_rejection = self._engine, None
         if self._journal.is_rebuilding:
             self._request_rebuild(leader, chunk)
-        if chunk.log_checksum:
-            self._journal.use_checksums()
         if chunk.index <= engine.known_commit_index:
             self.snapshot.abort()
             self._snapshot_response = leader, self._acknowledge(leader, engine.known_commit_index, is_compared=False)

@@ -117,7 +117,7 @@ class Leader:
             self._on_conflict(progress, committed)
             return
         if is_accepted and response.index > self._journal.last_index:
-            # The follower has committed more than this log has, but cannot identify its entry before level 13.
+            # The follower has committed more than this log has, but has not identified its entry.
             self._checks.note_conflict(progress.peer, response.index)
             self.replicator.distrust(progress)
             return

@@ -25,11 +25,9 @@ class LogChecks:
         # The peers whose committed entries were last found to contradict this replica's log, or the reverse.
         self.disagreeing: set[str] = set()
 
-    def describe(self, index: int) -> CommittedEntry | None:
+    def describe(self, index: int) -> CommittedEntry:
         """Identify a committed entry of this log, so that another replica can check it."""
         journal = self._journal
-        if not journal.uses_checksums:
-            return None
         write_time, engine = self._machine.applied_time, self._engine
         for unapplied in range(engine.known_commit_index, engine.applied_index, -1):
             if (command := journal.entries[unapplied - journal.first_index].command).startswith(REGULAR):
@@ -42,7 +40,7 @@ class LogChecks:
                 next_write_time = self._machine.time_of(following.command[1:])
         return CommittedEntry(index, term, journal.checksum_at(index), write_time, next_write_time)
 
-    def newest_committed(self) -> CommittedEntry | None:
+    def newest_committed(self) -> CommittedEntry:
         """Identify the newest entry that is known to be committed.
 
         The commit index can lag, for example after a restart. But a leader appends nothing until its no-op is
@@ -59,8 +57,6 @@ class LogChecks:
     def lacks(self, entry: CommittedEntry) -> bool:
         """Whether this log provably lacks an entry that another replica has committed."""
         journal = self._journal
-        # The cluster has reached the level, even if this node has lost its record of that.
-        journal.use_checksums()
         if entry.index < journal.first_index:
             return entry.term > journal.term_at(journal.first_index)
         return not journal.has(entry.index, entry.term, entry.checksum)

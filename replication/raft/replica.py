@@ -355,7 +355,7 @@ class RaftReplica:
     def _become_leader(self, how: str) -> None:
         self.follower.end()
         rebuilding_electors = self.recovery.complete() if self.recovery.is_unanimous_campaign else {}
-        nonce = self.election.candidacy.to_bytes(8, "little") if self.journal.uses_checksums else b""
+        nonce = self.election.candidacy.to_bytes(8, "little")
         self.engine.become_leader(how, nonce)
         self.leader = Leader(self.parts, self.engine, self.members, self.checks, rebuilding_electors, self._last_rounds)
         self.leader.replicator.send_heartbeats()

@@ -14,7 +14,6 @@ from router.routing.catalog_copy import CatalogCopy
 from router.routing.pending import Failure, Pending
 from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2, data_pb2
-from wire.levels import CATALOG_CHANGES_LEVEL
 
 Confirmed = Callable[[DynamoError | None], None]
 
@@ -74,7 +73,7 @@ class CatalogReader:
         if self._interval_ms:
             self._in_cooldown = True
             self._port.call_later(self._interval_ms, self._cooldown_ended)
-        self._port.submit(_Read(self, self._copy.version if self._copy.level >= CATALOG_CHANGES_LEVEL else 0))
+        self._port.submit(_Read(self, self._copy.version))
 
     def _cooldown_ended(self) -> None:
         self._in_cooldown = False

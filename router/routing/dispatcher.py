@@ -31,7 +31,7 @@ from topology.settings.cluster import ClusterSettings
 from wire import catalog_pb2, data_pb2
 from wire.detours import Detours
 from wire.http2.unary import UnaryChannel
-from wire.levels import LATENCIES_LEVEL, LEVEL
+from wire.levels import LEVEL
 from wire.services import RELAY_ROUTER, OpenPipeChannel, open_pipe_channel
 from wire.tls_roles import ROUTER
 
@@ -110,7 +110,6 @@ class Dispatcher:
             RELAY_ROUTER,
             addresses=lambda: self._nodes.addresses,
             neighbors=lambda: self.state.live_nodes,
-            level=lambda: self._copy.level,
             open_channel=node_sources.open_channel,
             tasks=self._tasks,
         )
@@ -226,9 +225,8 @@ class Dispatcher:
 
     def _tick(self) -> None:
         now_s = self._now_s()
-        if self._copy.level >= LATENCIES_LEVEL:
-            for node_id, ping in self._latencies.pings(self.state.live_nodes, now_s, self._timer_due_s):
-                self._links[node_id].ping(ping)
+        for node_id, ping in self._latencies.pings(self.state.live_nodes, now_s, self._timer_due_s):
+            self._links[node_id].ping(ping)
         self.state.tick(now_s)
         if self._detours is not None:
             self._follow_detours(self._detours, now_s)

@@ -34,6 +34,8 @@ RESTART_S = ((0.01, 0.1), (0.1, 2.0))
 class Machine:
     """A node's disk and clock, and its process while one is running."""
 
+    cluster_id = CLUSTER_ID
+
     def __init__(
         self,
         node_id: str,
@@ -123,7 +125,7 @@ class Machine:
         claim(store, node_id=self.node_id, cluster_id=CLUSTER_ID, partitions=dict(self.placement), **nonce)
         record_boot(store, None if self.knobs.is_durable else boot_id)
         if self.node_id in self.founders:
-            identify_directory(store, self.node_id, self._randomness.getrandbits(63), is_new=is_new)
+            identify_directory(store, self.node_id, self._randomness.getrandbits(63))
         if is_new or not self.knobs.is_durable:
             store.flush()
         store.is_full = is_full

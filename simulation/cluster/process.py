@@ -84,6 +84,7 @@ class Process(Incarnation):
                 node_id=machine.node_id,
                 az=machine.az,
                 address=machine.address,
+                cluster_id=machine.cluster_id,
                 founders=machine.founders,
                 partitions=dict(machine.placement),
                 replication=machine.knobs.replication,

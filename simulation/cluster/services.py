@@ -8,6 +8,8 @@ from node.background.leaders import LeaderDaemon
 from node.background.replica_mover import ReplicaDaemon
 from node.encryption.upkeep import EncryptionUpkeep
 from node.process.grpc_service import NodeService
+from node.process.router_streams import RouterStreams
+from node.process.status_service import StatusService
 from node.relay.wiring import NodeRelay
 from node.storage.replica_sizes import Disk, Share, Size
 from runtime.machine import Machine
@@ -90,27 +92,27 @@ class NodeServices:
         control = LateControlLoop(host, clock, upkeep, relay.detours, pipes.open_channel(process), disk=disk)
         control.held_reports = held_reports
         sweeper = ExpirySweeper(host, clock, settings.background.ttl_sweep_interval_ms / 1000)
-        service = NodeService(
+        in_flight_max = settings.limits.operations_in_flight_max
+        routers = RouterStreams(host, control, az=machine.az, pacer=Pacer(0), in_flight_max=in_flight_max)
+        statuses = StatusService(
             host,
             control,
-            sweeper,
             az=machine.az,
-            cluster_id=founding.cluster_id,
             clock=clock,
-            pacer=Pacer(0),
-            operations_in_flight_max=settings.limits.operations_in_flight_max,
             connected_peers=lambda: sorted(host.manager.connected_peers),
-            open_channel=pipes.open_channel(process),
             is_disk_full=lambda: machine.store.is_full,
         )
-        process.status, process.expiry_clock = service.own_status, sweeper._steady_clock
+        service = NodeService(
+            host, control, sweeper, routers, statuses, clock=clock, open_channel=pipes.open_channel(process)
+        )
+        process.status, process.expiry_clock = statuses.own_status, sweeper._steady_clock
         tasks.start("control", control.run())
         tasks.start("leaders", leaders.run())
         tasks.start("replicas", ReplicaDaemon(host, clock, lambda: control.confirmed_at, control.changed).run())
         tasks.start("expiry", sweeper.run())
         if machine.knobs.automatic_split_bytes:
             tasks.start("split-watch", control.split_watch.run(Machine(), process.store))
-        pipe = watched_pipe(process, service.pipe)
+        pipe = watched_pipe(process, routers.pipe)
         relays = relay.handlers(pipe, service.report)
         pipes.serve(
             machine.address,
@@ -122,10 +124,9 @@ class NodeServices:
                     services.CONTROL_REPORTS: (data_pb2.NodeReport.FromString, services.repeated(service.report)),
                 },
                 {
-                    services.CONTROL_REPORT: (data_pb2.NodeReport.FromString, service.report),
                     services.ADMIN_MOVE: (data_pb2.MoveRequest.FromString, service.move),
                     services.ADMIN_SPLIT: (data_pb2.SplitRequest.FromString, service.splitting.split),
-                    services.ADMIN_STATUS: (data_pb2.StatusRequest.FromString, service.status),
+                    services.ADMIN_STATUS: (data_pb2.StatusRequest.FromString, statuses.status),
                     services.ADMIN_SET_NODE: (catalog_pb2.ChangeNode.FromString, service.membership.set_node),
                     services.CONTROL_JOIN: (data_pb2.JoinRequest.FromString, service.membership.join),
                 },

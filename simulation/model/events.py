@@ -48,7 +48,7 @@ def steps_from(state: State, rules: Rules) -> Iterator[Step]:
         yield Step(f"catalog: the parent must move to {', '.join(wanted)}", after, True)
     if state.left.upgrades:
         after = state.spend("upgrades")._replace(catalog=state.catalog._replace(is_upgraded=True))
-        yield Step("catalog: the upgrade is finished", after, True)
+        yield Step("the cluster is upgraded", after, True)
     yield from _outages(state)
     if state.left.losses or state.left.cuts:
         used = tuple(node for node in NODES if node in FOUNDERS or state.replica(PARENT, node) != Replica())

@@ -17,7 +17,7 @@ from node.hosting.placement import Placement
 from node.leader.leadership import MoveProgress
 from replication.log.group_records import stored_groups
 from replication.log.journal import GroupJournal
-from replication.membership import Membership, first_membership
+from replication.membership import Membership, MembershipChange, first_membership
 from replication.messages import Kind, Message
 from replication.raft.log_survey import LogCondition, VoterReport, successor
 from replication.raft.progress import Progress
@@ -25,7 +25,6 @@ from replication.raft.read_barrier import lease_end
 from simulation.model.disk import GROUP_IDS, Disk
 from simulation.model.state import CHILD, FOUNDERS, PARENT, ZONES, Catalog, Log, Replica, first_log
 from wire import catalog_pb2, log_pb2
-from wire.levels import JOINT_MOVES_LEVEL, LEVEL
 
 _PARENT_ID, _CHILD_ID = GROUP_IDS
 
@@ -45,7 +44,7 @@ def known_membership(catalog: Catalog, group: int = PARENT) -> Membership:
 
 @cache
 def _real_catalog(catalog: Catalog) -> catalog_pb2.Catalog:
-    real = catalog_pb2.Catalog(level=JOINT_MOVES_LEVEL if catalog.is_upgraded else JOINT_MOVES_LEVEL - 1)
+    real = catalog_pb2.Catalog()
     real.nodes.extend(catalog_pb2.Node(id=node, az=zone[0]) for zone in ZONES for node in zone)
     target = catalog.wanted if catalog.wanted != catalog.replicas else ()
     real.partitions.add(id=_PARENT_ID, replicas=catalog.replicas, target_replicas=target, generation=catalog.generation)
@@ -157,12 +156,16 @@ def next_step(
     manager = Stub(surviving_children=Stub(has_committed=lambda *_: has_child_committed))
     taken: list[move_steps.Step] = []
     daemon: Any = Stub(
-        _host=Stub(replicas=replicas, catalog=real, settings=Stub(node_id=node), level=LEVEL, manager=manager),
+        _host=Stub(replicas=replicas, catalog=real, settings=Stub(node_id=node), manager=manager),
         _change=lambda _group, change: taken.append(change),
         _transfer=lambda _move, _group, transfer, _now: taken.append(transfer),
     )
     ReplicaDaemon._step(daemon, MoveProgress(), group, real.partitions[0], 0.0)
-    return taken[0] if taken else None
+    step = taken[0] if taken else None
+    if not catalog.is_upgraded and isinstance(step, MembershipChange):
+        # Older releases gave a new voter a vote of its own, and their stored logs may end in such a move.
+        return MembershipChange(step.kind, step.node_id)
+    return step
 
 
 @cache

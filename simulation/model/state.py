@@ -89,7 +89,7 @@ class Catalog(NamedTuple):
     wanted: tuple[str, ...] = FOUNDERS
     generation: int = 1
     child_replicas: tuple[str, ...] = ()
-    is_upgraded: bool = True  # whether the cluster's level allows joint memberships
+    is_upgraded: bool = True  # False while an older release without joint memberships writes the log
 
 
 class Bounds(NamedTuple):
@@ -102,7 +102,7 @@ class Bounds(NamedTuple):
     leases: int = 0  # a flag rather than a count: 1 enables leases
     leader_changes: int = 0  # a leader restarts, transfers leadership, or is deposed without noticing
     outages: int = 0  # an AZ fails and never returns
-    upgrades: int = 0  # if 1, the cluster starts at a level without joint memberships
+    upgrades: int = 0  # if 1, the cluster starts on a release without joint memberships
 
 
 class State(NamedTuple):

@@ -3,13 +3,16 @@
 from collections.abc import Mapping
 
 from replication.log.journal import MEMBERSHIP
+from replication.log.records import REGULAR
 from replication.messages import Kind, LogEntry, Message
 from replication.raft.log_survey import LogCondition
 from replication.raft.replica import RaftReplica
 
 
 def describe_entry(entry: LogEntry) -> str:
-    content = "members" if entry.command[0] == MEMBERSHIP else entry.command[1:].decode() or "no-op"
+    content = "members" if entry.command[0] == MEMBERSHIP else "no-op"
+    if entry.command.startswith(REGULAR):
+        content = entry.command[1:].decode()
     return f"{entry.index}/{entry.term} {content}"
 
 

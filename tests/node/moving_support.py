@@ -119,7 +119,7 @@ class RecordingSession(RouterSession):
 class MovingCluster:
     """Every partition starts on n1, n2 and n3. n4 is in the same zone as n3."""
 
-    def __init__(self, seed: int = 1, replication: ReplicationSettings = SHORT_LOG, level: int = LEVEL) -> None:
+    def __init__(self, seed: int = 1, replication: ReplicationSettings = SHORT_LOG) -> None:
         self.clock = ManualClock()
         self.random = random.Random(seed)
         self.queue: deque[Callable[[], None]] = deque()
@@ -127,7 +127,7 @@ class MovingCluster:
         self.without_routers: set[str] = set()
         self._replication = replication
         self.catalog = CatalogState()
-        self.catalog.apply(catalog_pb2.CatalogCommand(bootstrap=catalog_pb2.Bootstrap(catalog=_initial_catalog(level))))
+        self.catalog.apply(catalog_pb2.CatalogCommand(bootstrap=catalog_pb2.Bootstrap(catalog=_initial_catalog())))
         self.machines = {node_id: Machine(node_id) for node_id in ZONES}
         for machine in self.machines.values():
             self.start(machine.node_id)
@@ -321,7 +321,7 @@ def _stop(error: BaseException) -> None:
     raise Stopped(str(error)) from error
 
 
-def _initial_catalog(level: int) -> catalog_pb2.Catalog:
+def _initial_catalog() -> catalog_pb2.Catalog:
     lines = [
         f"  - {{id: {node}, az: {az}, port: {7100 + number}, metrics_port: {7200 + number}}}"
         for number, (node, az) in enumerate(ZONES.items())
@@ -330,5 +330,5 @@ def _initial_catalog(level: int) -> catalog_pb2.Catalog:
     text = "\n".join(["nodes:", *lines, "routers:", "  - {id: r1, az: az-a, http_port: 8000, metrics_port: 7301}"])
     catalog = bootstrap_catalog(load_settings(text + "\npartitions: {count: 2}\n", "cluster.yaml"), "c-1")
     catalog.nodes.add(id="n4", az=ZONES["n4"], address="127.0.0.1:7104")
-    catalog.level = level
+    catalog.level = LEVEL
     return catalog

@@ -8,7 +8,6 @@ from node.background.control_loop import ControlLoop
 from simulation.base.table import GROUPS, simulated_catalog
 from simulation.scripted.quiet import QuietCluster
 from wire import catalog_pb2 as pb
-from wire.levels import REPORT_STREAMS_LEVEL
 
 pytestmark = pytest.mark.unit
 
@@ -27,21 +26,18 @@ def table(state: pb.TableState, **fields: object) -> pb.Catalog:
 
 
 CHANGES = {
-    "a new table": (table(pb.TABLE_CREATING), REPORT_STREAMS_LEVEL, False),
-    "a deleted table": (table(pb.TABLE_DELETING), REPORT_STREAMS_LEVEL, False),
-    "a reset": (pb.Catalog(resets=1, retired_ids=[900]), REPORT_STREAMS_LEVEL, False),
-    "a new table during an upgrade": (table(pb.TABLE_CREATING), REPORT_STREAMS_LEVEL - 1, True),
-    "a loaded table": (table(pb.TABLE_CREATING, was_loaded=True), REPORT_STREAMS_LEVEL, True),
-    "an encrypted table": (table(pb.TABLE_CREATING, encryption=pb.ENCRYPTION_STARTING), REPORT_STREAMS_LEVEL, True),
-    "a new index": (table(pb.TABLE_ACTIVE, indexes=[{"state": pb.INDEX_CREATING}]), REPORT_STREAMS_LEVEL, True),
-    "a delay": (pb.Catalog(index_delay_ms=5), REPORT_STREAMS_LEVEL, True),
+    "a new table": (table(pb.TABLE_CREATING), False),
+    "a deleted table": (table(pb.TABLE_DELETING), False),
+    "a reset": (pb.Catalog(resets=1, retired_ids=[900]), False),
+    "a loaded table": (table(pb.TABLE_CREATING, was_loaded=True), True),
+    "an encrypted table": (table(pb.TABLE_CREATING, encryption=pb.ENCRYPTION_STARTING), True),
+    "a new index": (table(pb.TABLE_ACTIVE, indexes=[{"state": pb.INDEX_CREATING}]), True),
+    "a delay": (pb.Catalog(index_delay_ms=5), True),
 }
 
 
-@pytest.mark.parametrize(("change", "level", "is_notable"), CHANGES.values(), ids=CHANGES.keys())
-def test_irrelevant_metadata_changes_do_not_wake_the_background_task(
-    change: pb.Catalog, level: int, is_notable: bool
-) -> None:
+@pytest.mark.parametrize(("change", "is_notable"), CHANGES.values(), ids=CHANGES.keys())
+def test_irrelevant_metadata_changes_do_not_wake_the_background_task(change: pb.Catalog, is_notable: bool) -> None:
     cluster = QuietCluster()
     leaders = {cluster.leader(group).node_id for group in GROUPS}
     process = next(cluster.process(node_id) for node_id in cluster.machines if node_id not in leaders)
@@ -50,7 +46,7 @@ def test_irrelevant_metadata_changes_do_not_wake_the_background_task(
     def publish(version: int, addition: pb.Catalog) -> None:
         catalog = simulated_catalog()
         catalog.MergeFrom(addition)
-        catalog.version, catalog.level, control.wake_ups = version, level, 0
+        catalog.version, control.wake_ups = version, 0
         process.host.take_remote_catalog(catalog)
         process.host.manager.publish_catalog()
 

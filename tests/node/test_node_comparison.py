@@ -16,7 +16,6 @@ from runtime.clock import SystemClock
 from runtime.hybrid_clock import HybridClock
 from wire import catalog_pb2, log_pb2
 from wire import data_pb2 as pb
-from wire.levels import COMPARISONS_LEVEL
 
 pytestmark = pytest.mark.unit
 
@@ -30,7 +29,7 @@ class Node:
         follower = SimpleNamespace(delayed_commits=SimpleNamespace(delay_s=0))
         group = SimpleNamespace(status=lambda: SimpleNamespace(role=self.role), follower=follower)
         replicas = {1: SimpleNamespace(state=self.state, group=group)}
-        self.host = SimpleNamespace(settings=SimpleNamespace(node_id="n1"), level=COMPARISONS_LEVEL, replicas=replicas)
+        self.host = SimpleNamespace(settings=SimpleNamespace(node_id="n1"), replicas=replicas)
         self.service = comparison.ComparisonService(self.host, "cluster", SystemClock())
 
     def apply(self, *keys: bytes, comparison_ids: tuple[int, ...] = ()) -> int:
@@ -103,12 +102,6 @@ def test_idle_comparison_expires(node: Node, monkeypatch: pytest.MonkeyPatch) ->
     node.runner.run(asyncio.sleep(0.001))
     assert "expired" in node.call(pb.COMPARE_READ, 1).problem
     assert node.state.awaited_comparisons == {}
-
-
-@pytest.mark.parametrize("step", [pb.COMPARE_OPEN, pb.COMPARE_PROPOSE])
-def test_comparison_is_refused_until_the_upgrade_is_finished(node: Node, step: pb.CompareStep) -> None:
-    node.host.level = COMPARISONS_LEVEL - 1
-    assert "upgrade finish" in node.call(step).problem
 
 
 def test_rebuilding_replica_refuses_a_comparison(node: Node) -> None:

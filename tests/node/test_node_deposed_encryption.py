@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 from indexing_support import item, put
 
-from node.process.grpc_service import NodeService
+from node.process.router_streams import RouterStreams
 from node.splitting.load import LoadMeter
 from replication.ports import Family
 from runtime.pacing import Pacer
@@ -40,23 +40,16 @@ def isolated_leader(cluster, partition):
 
 def send_as_router(process, frame):
     async def frames():
-        yield data_pb2.RouterFrame(hello=data_pb2.RouterHello(router_id="r1", cluster_id="c", level=LEVEL))
+        yield data_pb2.RouterFrame(
+            hello=data_pb2.RouterHello(router_id="r1", cluster_id=process.host.settings.cluster_id, level=LEVEL)
+        )
         yield frame
 
     async def serve():
-        service = NodeService(
-            process.host,
-            SimpleNamespace(
-                changed=lambda: None, is_only_router=bool, split_watch=SimpleNamespace(meter=LoadMeter(100))
-            ),
-            None,
-            az="a",
-            cluster_id="c",
-            clock=process.machine.clock,
-            pacer=Pacer(0),
-            operations_in_flight_max=10,
-            connected_peers=list,
+        control = SimpleNamespace(
+            changed=lambda: None, is_only_router=bool, split_watch=SimpleNamespace(meter=LoadMeter(100))
         )
+        service = RouterStreams(process.host, control, az="a", pacer=Pacer(0), in_flight_max=10)
         async with aclosing(service.pipe(frames(), None)) as responses:
             async for _ in responses:
                 pass

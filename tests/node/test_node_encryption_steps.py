@@ -14,7 +14,6 @@ from topology.catalog.tables import CAPACITY_TABLE, SYSTEM_REGION, tables_of
 from topology.settings.loader import load_settings
 from wire import catalog_pb2 as pb
 from wire import data_pb2
-from wire.levels import LEVEL, PURGE_ROUNDS_LEVEL
 
 pytestmark = pytest.mark.unit
 
@@ -172,10 +171,9 @@ def test_table_can_be_deleted_while_its_indexes_are_being_encrypted():
     assert not leader.decide()
 
 
-@pytest.mark.parametrize("level", [PURGE_ROUNDS_LEVEL - 1, LEVEL])
-def test_table_becomes_encrypted_only_after_every_node_has_purged_its_plaintext(level):
+def test_table_becomes_encrypted_only_after_every_node_has_purged_its_plaintext():
     leader = Leader()
-    catalog = pb.Catalog(nodes=leader.state.catalog.nodes, level=level)
+    catalog = pb.Catalog(nodes=leader.state.catalog.nodes)
     table = pb.Table(table_id=1, state=pb.TABLE_ACTIVE, encryption=pb.ENCRYPTION_PURGING)
 
     def finishes_by_round(reports):
@@ -189,7 +187,7 @@ def test_table_becomes_encrypted_only_after_every_node_has_purged_its_plaintext(
     purged = [data_pb2.NodeReport(node_id=node, purged_tables=[1]) for node in NODES]
     assert not any(finishes_by_round(purged[:2]))
     assert not any(finishes_by_round([*purged[:2], data_pb2.NodeReport(node_id="n3")]))
-    assert finishes_by_round(purged) == [level < PURGE_ROUNDS_LEVEL, True]
+    assert finishes_by_round(purged) == [False, True]
 
 
 def test_encryption_finishes_after_all_nodes_report_no_plaintext_twice():

@@ -21,7 +21,7 @@ from node.storage.in_memory import MemoryStore
 from topology.placement.nodes import layout_of
 from topology.settings.loader import load_settings
 from wire import catalog_pb2, data_pb2
-from wire.levels import LEVEL, MEMBERSHIP_LEVEL
+from wire.levels import FLOOR, LEVEL
 
 pytestmark = pytest.mark.integration
 
@@ -36,6 +36,7 @@ class Seed:
             cluster_id="cluster",
             catalog_version=1,
             cluster_level=LEVEL,
+            program_level=LEVEL,
             settings_json=shared_settings(SETTINGS),
         )
         self.address = ""
@@ -170,9 +171,9 @@ def test_node_does_not_join_the_cluster_if_its_port_is_in_use(
     assert len(seed.cluster.node_ids) == 3
 
 
-def test_an_unfinished_upgrade_blocks_a_join(seed: Seed, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    seed.status.cluster_level = MEMBERSHIP_LEVEL - 1
-    assert "trizone upgrade finish" in start_error(capsys, seed, tmp_path)
+def test_an_older_cluster_blocks_a_join(seed: Seed, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    seed.status.program_level = FLOOR - 1
+    assert "stop all its nodes" in start_error(capsys, seed, tmp_path)
 
 
 @pytest.mark.parametrize(

@@ -3,9 +3,8 @@
 import pytest
 
 from node.membership.founding import FirstDirectories, identify_directory, stored_directories
-from node.storage.identity import DataMismatch, claim, raise_format
+from node.storage.identity import DataMismatch, claim
 from node.storage.in_memory import MemoryStore
-from wire.levels import DIRECTORY_IDS_LEVEL
 
 pytestmark = pytest.mark.unit
 
@@ -18,33 +17,18 @@ def claimed(**nonce):
     return store
 
 
-def upgraded(store):
-    raise_format(store, DIRECTORY_IDS_LEVEL)
-    store.write_batch()
-    return store
-
-
 def test_new_data_directory_keeps_its_id_after_a_power_loss():
     store = claimed()
-    identify_directory(store, "n1", 5, is_new=True)
-    store = upgraded(store.crash())
-    identify_directory(store, "n1", 6, is_new=False)
+    identify_directory(store, "n1", 5)
+    store = store.crash()
+    identify_directory(store, "n1", 6)
     assert stored_directories(store) == {"n1": 5}
-
-
-def test_existing_data_directory_gets_an_id_once_the_cluster_is_upgraded():
-    store = claimed()
-    identify_directory(store, "n1", 5, is_new=False)
-    assert stored_directories(store) == {}
-    identify_directory(upgraded(store), "n1", 6, is_new=False)
-    assert stored_directories(store) == {"n1": 6}
 
 
 @pytest.mark.parametrize("loss", ["rebuild_nonce", "cut_nonce"])
 def test_wiped_node_learns_its_original_data_directory_id_from_a_peer(loss):
     store, stops = claimed(**{loss: 7}), []
-    identify_directory(store, "n1", 6, is_new=True)
-    identify_directory(upgraded(store), "n1", 6, is_new=False)
+    identify_directory(store, "n1", 6)
     assert FirstDirectories("n1", FOUNDERS, store, stops.append).compare("n2", {"n1": 5, "n2": 2, "n9": 9}) == ""
     store.write_batch()
     assert (stored_directories(store), stops) == ({"n1": 5, "n2": 2}, [])
@@ -59,7 +43,7 @@ def test_wiped_node_learns_its_original_data_directory_id_from_a_peer(loss):
 )
 def test_peer_with_an_unexpected_data_directory_id_is_refused(ids, reason, does_stop):
     store, stops = claimed(), []
-    identify_directory(store, "n1", 1, is_new=True)
+    identify_directory(store, "n1", 1)
     directories = FirstDirectories("n1", FOUNDERS, store, stops.append)
     assert directories.compare("n2", {"n2": 2}) == ""
     assert reason in directories.compare("n2", ids)

@@ -19,7 +19,6 @@ from runtime.latency import HOLD_S
 from simulation.scripted.quiet import QuietCluster
 from wire import data_pb2
 from wire.data_pb2 import GET_EVENTUAL, GET_STRONG, OK, OVERLOADED, UNAVAILABLE
-from wire.levels import HUNG_DISKS_LEVEL, LEVEL
 
 pytestmark = pytest.mark.unit
 
@@ -52,21 +51,15 @@ def keep_transferring(process, daemon):
     process.later(CHECK_INTERVAL_S, lambda: keep_transferring(process, daemon))
 
 
-def allow_refusing_transfers(cluster, level=LEVEL):
-    catalog = copy(cluster.catalog)
-    catalog.level = level
-    catalog.version += 1
-    cluster.publish(catalog)
-    cluster.run(FAST_S)
-
-
-def with_preferred_leader(level=LEVEL):
+def with_preferred_leader():
     """Return fast disks, and nodes that transfer partition 1 back to its first leader whenever they can."""
     disks = SlowDisks(read_s=0.001)
     cluster, catalog = disks.cluster, disks.cluster.catalog
     del catalog.partitions[:]
     catalog.partitions.add(id=1, replicas=list(cluster.machines), preferred_leader=disks.leader.node_id)
-    allow_refusing_transfers(cluster, level)
+    catalog.version += 1
+    cluster.publish(copy(catalog))
+    cluster.run(FAST_S)
     for process in map(cluster.process, cluster.machines):
         keep_transferring(process, LeaderDaemon(process.host, process.machine.clock, catalog, lambda _peer: True))
     return disks
@@ -94,15 +87,14 @@ def term_of(cluster):
 
 
 @pytest.mark.parametrize(("hang", "kind"), [(hang_reads, "read"), (hang_syncs, "sync")])
-@pytest.mark.parametrize("level", [HUNG_DISKS_LEVEL, LEVEL])
-def test_leader_with_a_hung_disk_is_replaced_in_a_single_election(hang, kind, level):
-    disks = with_preferred_leader(level)
+def test_leader_with_a_hung_disk_is_replaced_in_a_single_election(hang, kind):
+    disks = with_preferred_leader()
     term = term_of(disks.cluster)
     hang(disks.leader.machine)
     assert longest_outage_s(disks.cluster, 2.0) <= 1.4
     assert longest_outage_s(disks.cluster, 2 * RETRY_S) == STEP_S, "a refused transfer pauses no writes"
     assert disks.cluster.leader(1) is not disks.leader
-    assert (term_of(disks.cluster), disks.leader.host.hung_operation) == (term + 1, kind)
+    assert (term_of(disks.cluster), disks.leader.host.disk_health.hung_operation) == (term + 1, kind)
 
 
 def test_preferred_leader_regains_leadership_once_its_hung_disk_reads_resume():
@@ -112,20 +104,19 @@ def test_preferred_leader_regains_leadership_once_its_hung_disk_reads_resume():
     assert disks.cluster.leader(1).host.group(1).members.refused_transfer == {disks.leader.node_id}
     disks.leader.machine.resume_reads()
     disks.cluster.run(RETRY_S)
-    assert (disks.cluster.leader(1), disks.leader.host.hung_operation) == (disks.leader, None)
+    assert (disks.cluster.leader(1), disks.leader.host.disk_health.hung_operation) == (disks.leader, None)
 
 
 @pytest.mark.parametrize("is_optional", [True, False])
 def test_follower_that_reads_nothing_notices_its_hung_disk_before_it_is_asked_to_lead(is_optional):
     disks = SlowDisks(read_s=0.001)
     cluster, hung = disks.cluster, disks.cluster.follower(1)
-    allow_refusing_transfers(cluster)
     term = term_of(cluster)
     hung.machine.hang_reads()
     assert longest_outage_s(cluster, PROBE_INTERVAL_S + DETECTED_S) == STEP_S
     disks.leader.host.start_transfer(1, hung.node_id, is_optional=is_optional)
     assert longest_outage_s(cluster, 2.0) == STEP_S
-    assert (term_of(cluster), hung.host.hung_operation) == (term, "read")
+    assert (term_of(cluster), hung.host.disk_health.hung_operation) == (term, "read")
 
 
 def test_idle_node_does_not_probe_a_healthy_disk():
@@ -145,9 +136,8 @@ def test_one_hung_read_on_an_idle_node_is_detected():
     assert not disks.leader.host.led_groups()
 
 
-@pytest.mark.parametrize("level", [HUNG_DISKS_LEVEL, LEVEL])
-def test_leader_with_a_slow_disk_keeps_serving_if_its_followers_cannot_reach_each_other(level):
-    disks = with_preferred_leader(level)
+def test_leader_with_a_slow_disk_keeps_serving_if_its_followers_cannot_reach_each_other():
+    disks = with_preferred_leader()
     cluster, term = disks.cluster, term_of(disks.cluster)
     for link in permutations(disks.replica.group.members.other_voters):
         cluster.network.cut(*link, math.inf)
@@ -155,8 +145,7 @@ def test_leader_with_a_slow_disk_keeps_serving_if_its_followers_cannot_reach_eac
     disks.leader.machine.slow_down_syncs(math.inf, 1.2)
     longest_outage_s(cluster, 12.0)
     assert disks.results(increment("hot"), after_s=2.5)[0].status == OK
-    # Below level 13, the first slow sync looks like a hang.
-    assert term_of(cluster) == term if level == LEVEL else term_of(cluster) <= term + 4
+    assert term_of(cluster) == term
 
 
 def test_slow_leader_hands_over_and_takes_the_leadership_back_once_its_idle_disk_has_recovered():
@@ -189,7 +178,6 @@ def test_leadership_stays_put_once_saturated_links_have_followed_it():
 def test_second_slow_leader_in_a_row_hands_over_although_it_has_a_backlog(delay_s, size):
     disks = SlowDisks(read_s=0.001, election_timeout_min_s=0.4, election_timeout_max_s=0.8)
     cluster, first = disks.cluster, disks.leader
-    allow_refusing_transfers(cluster)
     first.machine.slow_down_syncs(3.0, 0.2)
     disks.results(increment("hot"), after_s=6.0)
     second = cluster.leader(1)
@@ -224,7 +212,6 @@ def test_slow_leader_does_not_hand_over_to_a_majority_with_a_replica_that_is_bei
         disks.results(*[put(item(f"new{next(_numbers)}", n=1)) for _ in range(60)], after_s=0.1)
     lost.machine.lose_disk(restart_after_s=0.01)
     cluster.run(0.2)
-    allow_refusing_transfers(cluster)
     disks.leader.machine.slow_down_syncs(math.inf, 1.2)
     disks.results(increment("hot"), after_s=2.5)
     assert (term_of(cluster), disks.replica.group.is_peer_rebuilding(lost.node_id)) == (term, True)
@@ -244,7 +231,6 @@ def test_idle_node_with_a_full_disk_is_not_stopped_by_a_probe():
 
 def with_slow_leader(delay_s, **options):
     cluster = QuietCluster(**options)
-    allow_refusing_transfers(cluster)
     slow = cluster.leader(1)
     cluster.run(1.0)
     for peer in slow.host.group(1).members.peers:
@@ -303,7 +289,6 @@ def test_leader_serves_for_a_moment_after_a_long_hand_over_has_failed():
 @pytest.mark.parametrize(("round_trip_s", "paused_for_s"), [(0.0, 0.5), (1.0, 1.5)])
 def test_hand_over_pause_allows_for_the_link_to_the_target_but_no_other_slow_part(round_trip_s, paused_for_s):
     cluster = QuietCluster()
-    allow_refusing_transfers(cluster)
     leader = cluster.leader(1)
     cluster.run(2.0)
     group, transfer = leader.host.group(1), leader.host.replicas[1].transfer
@@ -336,8 +321,9 @@ def test_slow_leader_hands_over_instead_of_waiting_for_its_commits_in_an_ordinar
     _, slow = with_slow_leader(0.3)
     group, transfer = slow.host.group(1), slow.host.replicas[1].transfer
     preferred, faster = group.members.peers
-    transfer.can_check = False
     transfer.start(100.0, preferred, "it is preferred")
+    group.leader.electable.add(preferred)
+    transfer.pause_if_electable(100.0)
     assert transfer.paused_until
     assert not transfer.advance(100.1, is_idle=False)
     assert transfer.try_hand_over_to(100.2, faster)
@@ -346,7 +332,6 @@ def test_slow_leader_hands_over_instead_of_waiting_for_its_commits_in_an_ordinar
 
 def test_leader_does_not_wait_for_the_round_trip_of_a_link_whose_responses_are_lost():
     cluster = QuietCluster()
-    allow_refusing_transfers(cluster)
     leader = cluster.leader(1)
     near, far = leader.host.group(1).members.peers
     cluster.network.slow(far, leader.node_id, math.inf, 3.0)
@@ -440,7 +425,6 @@ def test_earlier_disk_slowness_does_not_delay_failover_from_a_hung_disk():
 
 def test_strong_read_fails_as_overloaded_when_the_disk_of_the_leader_hangs():
     disks = SlowDisks(read_s=0.95)
-    allow_refusing_transfers(disks.cluster)
     assert disks.results(operation(GET_STRONG, KEYS[0]), after_s=1.0)[0].status == OK
     disks.leader.machine.hang_reads()
     assert disks.results(operation(GET_STRONG, KEYS[1]), after_s=DETECTED_S)[0].status == OVERLOADED
@@ -454,11 +438,11 @@ def test_node_with_a_slow_disk_declines_leadership_unless_the_transfer_is_forced
         disks.results(operation(GET_EVENTUAL, key), after_s=1.6)
     term = term_of(cluster)
     assert longest_outage_s(cluster, RETRY_S + 1.0) == STEP_S
-    assert (term_of(cluster), slow.host.has_slow_disk) == (term, True)
+    assert (term_of(cluster), slow.host.disk_health.is_slow) == (term, True)
     reasons = {event.kind for event in slow.host.group(1).engine.events.recent if "because its own disk" in event.text}
     assert reasons == {"transfer", "declined"}
     cluster.leader(1).host.start_transfer(1, slow.node_id)
-    cluster.run(FAST_S)
+    cluster.run(2 * FAST_S)
     assert cluster.leader(1) is slow
 
 
@@ -472,10 +456,10 @@ def test_preferred_leader_regains_leadership_only_when_its_disk_is_fast_again(re
         disks.results(operation(GET_EVENTUAL, key), after_s=read_s + STEP_S)
     term = term_of(cluster)
     cluster.run(2 * SLOW_FOR_S)
-    assert (term_of(cluster), slow.host.has_slow_disk) == (term, True)
+    assert (term_of(cluster), slow.host.disk_health.is_slow) == (term, True)
     slow_reads(slow.machine, 0.001)
     cluster.run(read_s + SLOW_FOR_S)
-    assert (slow.host.has_slow_disk, slow.host.slow_disk_s_left) == (False, 0)
+    assert (slow.host.disk_health.is_slow, slow.host.disk_health.slow_s_left) == (False, 0)
     cluster.run(RETRY_S + CHECK_INTERVAL_S)
     assert cluster.leader(1) is slow
 
@@ -540,7 +524,6 @@ def test_follower_with_a_hung_disk_still_helps_to_elect_a_new_leader():
 
 def test_leadership_transfer_refused_by_one_follower_goes_to_the_other_follower():
     disks = SlowDisks(read_s=0.001)
-    allow_refusing_transfers(disks.cluster)
     _, healthy = with_hung_follower(disks)
     disks.leader.host.start_transfer(1, None)
     disks.cluster.run(FAST_S)
@@ -602,8 +585,7 @@ def test_new_leader_with_a_hung_disk_applies_entries_once_the_disk_recovers():
 
 def test_follower_with_many_unapplied_entries_refuses_a_leadership_transfer():
     disks, follower = with_backlog(entries=300)
-    allow_refusing_transfers(disks.cluster)
     disks.leader.host.start_transfer(1, follower.node_id)
     disks.cluster.run(FAST_S)
-    assert follower.host.hung_operation is None
+    assert follower.host.disk_health.hung_operation is None
     assert disks.replica.group.members.refused_transfer == {follower.node_id}

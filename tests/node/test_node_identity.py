@@ -3,13 +3,22 @@
 import orjson
 import pytest
 
-from node.storage.identity import READABLE_FORMATS, STORAGE_FORMAT, DataMismatch, claim, identity_in, raise_format
+from node.storage import identity
+from node.storage.identity import (
+    STORAGE_FORMAT,
+    DataMismatch,
+    claim,
+    has_old_format,
+    identity_in,
+    raise_format,
+    stored_level,
+)
 from node.storage.in_memory import MemoryStore
 from replication.log.group_records import put_membership
 from replication.log.marks import clear_mark, has_lost_tail_mark, read_mark
 from replication.membership import Membership
 from replication.ports import Family
-from wire.levels import LEVEL, STORAGE_FORMATS
+from wire.levels import FLOOR, LEVEL, STORAGE_FORMATS
 
 pytestmark = pytest.mark.unit
 
@@ -43,9 +52,9 @@ def test_data_directory_of_another_node_or_cluster_is_rejected(
 
 
 def test_unsupported_storage_format_error_names_the_found_and_supported_versions(store: MemoryStore) -> None:
-    identity = orjson.loads(store.get(Family.META, b"identity") or b"")
-    del identity["format"]
-    store.put(Family.META, b"identity", orjson.dumps(identity))
+    stored = orjson.loads(store.get(Family.META, b"identity") or b"")
+    del stored["format"]
+    store.put(Family.META, b"identity", orjson.dumps(stored))
     store.write_batch()
     with pytest.raises(DataMismatch, match=f"storage format 1, but this version supports up to {STORAGE_FORMAT}"):
         claim(store, **IDENTITY)
@@ -94,14 +103,15 @@ def test_unfinished_replica_rebuild_survives_a_second_node_rebuild() -> None:
     assert read_mark(store, 1) == 5
 
 
-@pytest.mark.parametrize("older_format", [2, 3, 4])
+@pytest.mark.parametrize("older_format", [2, 4, 5, 17])
 def test_older_storage_format_is_upgraded_when_the_store_is_opened(store: MemoryStore, older_format: int) -> None:
-    identity = orjson.loads(store.get(Family.META, b"identity") or b"")
-    identity["format"] = older_format
-    store.put(Family.META, b"identity", orjson.dumps(identity))
+    stored = orjson.loads(store.get(Family.META, b"identity") or b"")
+    stored["format"] = older_format
+    store.put(Family.META, b"identity", orjson.dumps(stored))
     store.write_batch()
+    assert has_old_format(store)
     claim(store, **IDENTITY)
-    assert format_of(store) == 5
+    assert format_of(store.crash()) == STORAGE_FORMATS[FLOOR]
 
 
 def format_of(store: MemoryStore) -> int:
@@ -110,18 +120,13 @@ def format_of(store: MemoryStore) -> int:
     return int(identity["format"])
 
 
-def test_storage_format_is_upgraded_with_the_cluster_and_never_downgraded(store: MemoryStore) -> None:
-    assert format_of(store) == 5, "every version that may run during an upgrade reads this format"
-    for level, expected in [(0, 5), (LEVEL, STORAGE_FORMAT), (0, STORAGE_FORMAT)]:
+def test_storage_format_rises_with_the_level_and_is_never_lowered(store: MemoryStore, monkeypatch) -> None:
+    assert (format_of(store), stored_level(store), has_old_format(store)) == (STORAGE_FORMATS[FLOOR], FLOOR, False)
+    monkeypatch.setattr(identity, "STORAGE_FORMATS", {**STORAGE_FORMATS, LEVEL + 1: STORAGE_FORMAT + 1})
+    for level in (LEVEL + 1, FLOOR, 0):
         raise_format(store, level)
         store.write_batch()
-        assert format_of(store) == expected
-    claim(store, **IDENTITY)
-    assert format_of(store) == STORAGE_FORMAT
-
-
-def test_storage_formats_of_all_cluster_versions_are_readable() -> None:
-    assert set(STORAGE_FORMATS.values()) <= set(READABLE_FORMATS)
+        assert (format_of(store), stored_level(store)) == (STORAGE_FORMAT + 1, LEVEL + 1)
 
 
 # ---------------------------------------------------------------------------------------------- after a lost tail

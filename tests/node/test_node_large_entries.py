@@ -63,7 +63,8 @@ def test_large_writes_wait_while_uncommitted_log_bytes_are_at_the_limit(
 ) -> None:
     begin_indexes(cluster, indexes_by_value(10))
     group = cluster.leader(1).host.group(1)
-    slow_down_syncs(cluster)
+    for machine in cluster.machines.values():
+        machine.slow_down_syncs(1.0, 0.1)
     numbers = fake_router.submit(*(put(item(f"k{number}", v="v", data="x" * 100_000)) for number in range(100)))
     cluster.run(0.002)
     entries = [entry for entry in group.journal.entries if len(entry[0]) > 100_000]

@@ -327,9 +327,8 @@ def test_removed_and_wiped_node_cannot_help_elect_a_stale_leader(cluster):
     expect_wait_for_n4(cluster, damaged | {"n3": cluster.machines["n3"].store.crash()}, catalog)
 
 
-@pytest.mark.parametrize(("level", "voters"), [(11, 2), (12, 4)], ids=["two voters", "a joint membership"])
-def test_recovery_from_data_loss_waits_for_a_replacement_node(level, voters):
-    cluster = MovingCluster(level=level)
+def test_recovery_from_data_loss_waits_for_a_replacement_node():
+    cluster = MovingCluster()
     cluster.transfer_leadership("n2")
     assert cluster.write(LOW, "low")
     cluster.crash("n3")
@@ -338,7 +337,7 @@ def test_recovery_from_data_loss_waits_for_a_replacement_node(level, voters):
     cluster.run(2.0)
     cluster.move(*MOVED)
     stale = cluster.host("n1").group(GROUP)
-    cluster.until(lambda: len(stale.membership.voters) == voters, "the voters have changed")
+    cluster.until(lambda: len(stale.membership.voters) == 4, "the voters have changed")
     cluster.until(lambda: stale.journal.durable_index >= stale.membership.index, "n1 has stored the change")
     cluster.step()
     damaged = {"n2": claimed("n2", claimed("n2", cluster.machines["n2"].store.crash()), cut_nonce=77)}

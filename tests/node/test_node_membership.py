@@ -19,7 +19,6 @@ from topology.placement import balance
 from topology.status import node_progress
 from wire import catalog_pb2 as pb
 from wire import data_pb2
-from wire.levels import MEMBERSHIP_LEVEL
 
 REPLACE_AFTER_S = 60
 
@@ -126,11 +125,6 @@ class TestPlanner:
             for command in planner.commands(cluster.catalog, reports, cluster.node_ids, now):
                 cluster.state.apply(command)
         assert len(cluster.moving()) == moves
-
-    def test_no_membership_change_is_proposed_until_the_cluster_upgrade_is_finished(self) -> None:
-        leader = Leader(cluster := ChangingCatalog("abca", level=MEMBERSHIP_LEVEL - 1))
-        leader.run(2 * REPLACE_AFTER_S, silent={"n4"})
-        assert cluster.state.version == 1
 
     def test_a_leaving_node_is_removed_only_after_it_has_deleted_its_replicas(self) -> None:
         leader = Leader(cluster := ChangingCatalog("abca"))

@@ -23,7 +23,6 @@ from node.hosting.placement import Placement
 from replication.membership import ChangeKind, Membership, MembershipChange
 from replication.messages import Kind
 from wire import catalog_pb2, data_pb2
-from wire.levels import JOINT_MOVES_LEVEL
 
 pytestmark = pytest.mark.unit
 
@@ -57,8 +56,8 @@ def add(node: str) -> MembershipChange:
     return MembershipChange(ChangeKind.ADD_LEARNER, node)
 
 
-def promote(node: str) -> MembershipChange:
-    return MembershipChange(ChangeKind.PROMOTE, node)
+def promote(node: str, replaces: str = "") -> MembershipChange:
+    return MembershipChange(ChangeKind.PROMOTE, node, replaces)
 
 
 def transfer_to(digits: str) -> TransferLeadership:
@@ -75,7 +74,9 @@ def remove(node: str) -> MembershipChange:
         pytest.param(members("123"), placed(), "n1", "", None, id="nothing to do"),
         pytest.param(members("123"), placed(target="124"), "n1", "", add("n4"), id="new node joins as a learner"),
         pytest.param(members("123", "4"), placed(target="124"), "n1", "4", Wait("n4"), id="learner is behind"),
-        pytest.param(members("123", "4"), placed(target="124"), "n1", "", promote("n4"), id="learner is promoted"),
+        pytest.param(
+            members("123", "4"), placed(target="124"), "n1", "", promote("n4", "n3"), id="learner is promoted"
+        ),
         pytest.param(members("1234"), placed(target="124"), "n1", "", remove("n3"), id="old voter is removed"),
         pytest.param(members("124"), placed(target="124"), "n1", "", None, id="move is complete"),
         pytest.param(
@@ -109,13 +110,13 @@ def test_each_step_of_a_replica_move_leads_toward_the_target_placement(
     [
         pytest.param(members("123"), "3", "", add("n4"), id="the successor is added first"),
         pytest.param(members("123", "4"), "34", "", Wait("n4"), id="the lost voter stays during the copy"),
-        pytest.param(members("123", "4"), "3", "", remove("n3"), id="the lost voter is removed after the copy"),
-        pytest.param(members("12", "4"), "3", "", promote("n4"), id="the successor is promoted last"),
+        pytest.param(members("123", "4"), "3", "", promote("n4", "n3"), id="the two share a vote after the copy"),
+        pytest.param(members("12", "4"), "3", "", promote("n4"), id="a group of two voters gains a third"),
         pytest.param(members("123", "4"), "34", "4", remove("n3"), id="a rebuild cannot wait for the lost voter"),
-        pytest.param(members("123", "4"), "", "", promote("n4"), id="an ordinary move if the voter returns"),
+        pytest.param(members("123", "4"), "", "", promote("n4", "n3"), id="an ordinary move if the voter returns"),
     ],
 )
-def test_lost_voter_is_removed_before_its_replacement_is_promoted(
+def test_lost_voter_stays_until_its_replacement_can_vote_or_needs_a_rebuild(
     membership: Membership, behind: str, rebuilding: str, expected: Step
 ) -> None:
     def is_caught_up(node: str) -> bool:
@@ -155,12 +156,12 @@ def test_replica_move_starts_with_the_az_that_has_no_voting_replica():
         return next_step(membership, placed(target="456"), "n1", lambda _: True, zones=ZONES)
 
     assert step(members("134")) == add("n6")
-    assert step(members("134", "6")) == MembershipChange(ChangeKind.PROMOTE, "n6", "n3")
+    assert step(members("134", "6")) == promote("n6", "n3")
 
 
 def test_rollback_of_a_replica_move_reports_the_current_voters_to_the_catalog():
-    def reported(membership, partition, level=JOINT_MOVES_LEVEL):
-        catalog = catalog_pb2.Catalog(level=level, nodes=[{"id": node, "az": az} for node, az in ZONES.items()])
+    def reported(membership, partition):
+        catalog = catalog_pb2.Catalog(nodes=[{"id": node, "az": az} for node, az in ZONES.items()])
         return settled(membership, partition, catalog, is_committed=True)
 
     undoing = members("124", "3", index=40)
@@ -168,7 +169,6 @@ def test_rollback_of_a_replica_move_reports_the_current_voters_to_the_catalog():
     assert (tuple(report.replicas), report.generation) == (nodes("124"), 39)
     assert reported(undoing, placed("124", "123", generation=39)) is None
     assert reported(replace(undoing, voters=nodes("12")), placed()) is None
-    assert reported(undoing, placed(), JOINT_MOVES_LEVEL - 1) is None
     assert reported(members("123", "4", index=40), placed(target="124")) is None, "the learner of an ordinary move"
 
 

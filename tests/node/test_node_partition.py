@@ -266,6 +266,9 @@ def test_failed_leadership_transfer_is_abandoned_and_paused_writes_resume(
     dead = next(node_id for node_id, machine in cluster.machines.items() if machine.process is None)
     cluster.run(0.2)
     old.host.start_transfer(GROUP, dead)
+    # As if the target had died just after it confirmed.
+    old.host.group(GROUP).leader.electable.add(dead)
+    cluster.run(0.001)
     (write,) = leader.submit(put("held"))
     cluster.run(0.1)
     assert leader.results == []

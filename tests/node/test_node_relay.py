@@ -21,7 +21,6 @@ from wire.data_pb2 import NodeFrame, NodeStatus, RelayFrame, RelayHello, RouterF
 from wire.detours import DetourChannel, Detours
 from wire.http2.server import PipeServer
 from wire.http2.unary import UnaryChannel
-from wire.levels import RELAY_LEVEL
 
 pytestmark = pytest.mark.integration
 
@@ -45,7 +44,7 @@ class Triangle:
 
 
 @asynccontextmanager
-async def triangle(level=RELAY_LEVEL):
+async def triangle():
     names, addresses, servers, tasks = ("n1", "n2", "n3"), {}, [], TaskOwner()
     nodes = Triangle({}, {}, asyncio.Event())
 
@@ -63,7 +62,6 @@ async def triangle(level=RELAY_LEVEL):
             services.RELAY_NODE,
             addresses=lambda: addresses,
             neighbors=lambda name=name: [other for other in names if other != name],
-            level=lambda: level,
             open_channel=UnaryChannel,
             tasks=tasks,
             shape=faults.links.dial_relay,
@@ -136,17 +134,6 @@ def test_relay_refuses_ineligible_connections(hello):
     async def scenario():
         async with triangle() as nodes:
             assert await nodes.first_response("n3", **hello) is grpc.aio.EOF
-
-    asyncio.run(scenario())
-
-
-def test_traffic_is_not_relayed_until_every_process_supports_relaying():
-    async def scenario():
-        async with triangle(level=RELAY_LEVEL - 1) as nodes:
-            nodes.detours["n1"].suspect("n2")
-            nodes.detours["n1"].adopt("n3", via="n2")
-            assert nodes.detours["n1"].via == {}
-            assert not [task for task in asyncio.all_tasks() if task.get_name().startswith("detour:")]
 
     asyncio.run(scenario())
 

@@ -16,7 +16,7 @@ from topology.placement import balance, splits
 from topology.status import node_progress
 from wire import catalog_pb2 as pb
 from wire import data_pb2
-from wire.levels import LEVEL, STALLED_MOVES_LEVEL, is_command_allowed
+from wire.levels import LEVEL
 
 pytestmark = pytest.mark.unit
 
@@ -44,7 +44,6 @@ class Leader:
                 if group.id not in self.leaderless:
                     reports[0].led.add(partition=group.id, **(reported(self.now) if group.id in self.stuck else {}))
             for command in self.planner.commands(cluster.catalog, reports, alive, self.now):
-                assert is_command_allowed(command, cluster.catalog.level)
                 assert cluster.state.apply(command).outcome == pb.CATALOG_OK
             for partition in cluster.moving().keys() - set(self.stuck):
                 cluster.complete(partition)
@@ -54,9 +53,9 @@ class Leader:
         return [partition.id for partition in self.cluster.catalog.partitions if partition.is_move_stalled]
 
 
-def repairing(successors: int = 1, level: int = LEVEL) -> Leader:
+def repairing(successors: int = 1) -> Leader:
     """n3 is lost, and partition 1 has just started to move to n4."""
-    leader = Leader(cluster := ChangingCatalog(level=level))
+    leader = Leader(cluster := ChangingCatalog())
     cluster.change("n3", pb.MARK_NODE_LOST)
     cluster.add("c")
     leader.run(2)
@@ -84,16 +83,15 @@ def test_a_stalled_repair_does_not_block_other_repairs_and_completes_later(leade
 
 
 @pytest.mark.parametrize(
-    ("silent", "leaderless", "level", "is_cancelled"),
+    ("silent", "leaderless", "is_cancelled"),
     [
-        pytest.param(("n3", "n4"), (), LEVEL, True, id="the AZ is down"),
-        pytest.param(("n4",), (), LEVEL, False, id="only the destination is down"),
-        pytest.param(("n3", "n4"), range(1, 7), LEVEL, False, id="the partition has no leader"),
-        pytest.param(("n3", "n4"), (), 11, False, id="the upgrade is not finished"),
+        pytest.param(("n3", "n4"), (), True, id="the AZ is down"),
+        pytest.param(("n4",), (), False, id="only the destination is down"),
+        pytest.param(("n3", "n4"), range(1, 7), False, id="the partition has no leader"),
     ],
 )
-def test_a_stalled_move_into_a_failed_az_is_cancelled_and_planned_again_later(silent, leaderless, level, is_cancelled):
-    leader = Leader(cluster := ChangingCatalog(level=level), stuck=range(7))
+def test_a_stalled_move_into_a_failed_az_is_cancelled_and_planned_again_later(silent, leaderless, is_cancelled):
+    leader = Leader(cluster := ChangingCatalog(), stuck=range(7))
     cluster.add("c")
     leader.run(1)
     leader.silent, leader.leaderless = silent, leaderless
@@ -202,16 +200,6 @@ def test_replica_move_is_still_reported_as_stalled_after_the_catalog_leader_chan
     assert leader.stalled == [1]
     leader.run(1, lambda _: {"copied_bytes": 8})
     assert leader.stalled == []
-
-
-def test_stall_detection_is_off_until_the_cluster_upgrade_finishes() -> None:
-    leader = repairing(level=STALLED_MOVES_LEVEL - 1)
-    leader.leaderless = range(7)
-    leader.run(2 * STALL_S)
-    leader.stuck = ()
-    assert leader.stalled == []
-    leader.run(10)
-    assert leader.cluster.loads()["n4"] == 6
 
 
 class WatchedCluster(MovingCluster):

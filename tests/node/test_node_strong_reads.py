@@ -104,6 +104,8 @@ def test_a_quiescent_follower_rejects_reads_immediately(cluster: QuietCluster) -
 def test_strong_reads_wait_until_a_leadership_transfer_ends(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     cluster.silence("n3")
     cluster.process(LEADER).host.start_transfer(GROUPS[0], "n3")
+    # As if the target had fallen silent just after it confirmed.
+    cluster.process(LEADER).host.group(GROUPS[0]).leader.electable.add("n3")
     cluster.run(0.001)
     held, other = fake_router.submit(*gets(*GROUPS))
     cluster.run(0.3)

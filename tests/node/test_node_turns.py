@@ -11,11 +11,10 @@ from node.sessions.router import RouterSession
 from replication.batching.heartbeats import ALL_GROUPS
 from replication.messages import SHARED_ACKNOWLEDGEMENT, Kind, Message, PeerMessage
 from replication.raft.progress import SLOW_S
-from simulation.base.table import GROUPS, TABLE_ID, simulated_catalog, to_item
+from simulation.base.table import GROUPS, TABLE_ID, to_item
 from simulation.safety.checks import Checks
 from simulation.scripted.quiet import QuietCluster
 from wire import data_pb2
-from wire.levels import SHARED_APPENDS_LEVEL
 
 pytestmark = pytest.mark.unit
 
@@ -35,15 +34,12 @@ class MessageCounter(Checks):
             self.counts[message.kind] += 1
 
 
-def cluster_with_one_leader(level: int) -> tuple[QuietCluster, MessageCounter]:
-    """A cluster at `level` whose groups all have their leader on one node."""
+def cluster_with_one_leader() -> tuple[QuietCluster, MessageCounter]:
+    """A cluster whose groups all have their leader on one node."""
     cluster = QuietCluster()
     counter = MessageCounter(cluster.checks)
     for machine in cluster.machines.values():
         machine.checks = counter
-    catalog = simulated_catalog(version=2)
-    catalog.level = level
-    cluster.publish(catalog)
     make_leader(cluster, LEADER, *GROUPS)
     cluster.run(1.0)
     counter.counts.clear()
@@ -59,23 +55,16 @@ def write(cluster: QuietCluster, value: str) -> None:
 
 
 def test_appends_of_all_raft_groups_are_batched_into_one_message_per_follower() -> None:
-    cluster, counter = cluster_with_one_leader(SHARED_APPENDS_LEVEL)
+    cluster, counter = cluster_with_one_leader()
     write(cluster, "v1")
     assert (counter.counts[Kind.APPENDS], counter.counts[Kind.APPENDS_OK]) == (2, 2)
     for group_id in GROUPS:
         cluster.settle(group_id)
 
 
-def test_raft_appends_are_not_batched_across_groups_until_the_cluster_is_upgraded() -> None:
-    cluster, counter = cluster_with_one_leader(SHARED_APPENDS_LEVEL - 1)
-    write(cluster, "v1")
-    assert not {Kind.APPENDS, Kind.APPENDS_OK} & counter.counts.keys()
-    assert counter.counts[Kind.APPEND] >= 2 * len(GROUPS)
-
-
 def test_leader_handles_a_write_batch_in_at_most_three_event_loop_turns() -> None:
     """The leader needs one turn to propose, one to commit, and at most one more to start a sync."""
-    cluster, _ = cluster_with_one_leader(SHARED_APPENDS_LEVEL)
+    cluster, _ = cluster_with_one_leader()
     metrics = cluster.machines[LEADER].metrics
     before = metrics.turns
     write(cluster, "v1")
@@ -99,7 +88,7 @@ def test_unsent_messages_of_a_removed_replica_are_dropped() -> None:
 
 def test_leader_sends_messages_to_peers_before_it_acknowledges_a_write() -> None:
     """Otherwise a client's next read could reach another node before the commit notice or the index change does."""
-    cluster, _ = cluster_with_one_leader(SHARED_APPENDS_LEVEL)
+    cluster, _ = cluster_with_one_leader()
     links, events = cluster.process(LEADER), []
     host, state = links.host, links.host.replicas[1].state
     session, written = RouterSession(host.session_dirty), state.applied_index + 1

@@ -38,14 +38,13 @@ def test_follower_that_lost_log_entries_reports_why_it_abstains_from_elections(
     assert lone.sent == []
 
 
-@pytest.mark.parametrize("may_refuse", [False, True])
-def test_follower_with_a_hung_disk_logs_why_it_declines_a_leadership_transfer(may_refuse: bool) -> None:
+def test_follower_with_a_hung_disk_logs_why_it_declines_a_leadership_transfer() -> None:
     lone = Lone()
     lone.append(term=1, index=1, log_term=0, terms=[1])
-    lone.replica.election.is_disk_hung, lone.replica.election.may_refuse_temporarily = True, may_refuse
+    lone.replica.election.is_disk_hung = True
     lone.receive(Kind.TIMEOUT_NOW, term=1)
     assert last_event(lone) == "declined to take over from n2, because its disk is not responding"
-    assert bool(lone.take_sent(Kind.TIMEOUT_NOW_REFUSED)) == may_refuse
+    assert lone.take_sent(Kind.TIMEOUT_NOW_REFUSED)
 
 
 def test_leader_logs_why_it_steps_down_when_all_followers_are_rebuilding() -> None:

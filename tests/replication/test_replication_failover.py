@@ -149,7 +149,6 @@ def test_repeated_pre_votes_keep_a_follower_from_its_leader_for_only_two_heartbe
 
 
 def test_follower_declines_a_transfer_until_it_has_the_entries_that_it_ignored(lone: Lone) -> None:
-    lone.replica.election.may_refuse_temporarily = True
     leader = grant_a_pre_vote(lone)
     for response in (Kind.TIMEOUT_NOW_REFUSED, Kind.VOTE_REQUEST):
         lone.append(term=3, index=2, log_term=3, terms=[3])

@@ -15,6 +15,7 @@ from replication.transport.grpc import PeerLink, PeerLinks, PeerService
 from runtime.pacing import Pacer
 from wire import replication_pb2, services
 from wire.http2.server import PipeServer
+from wire.levels import LEVEL
 
 pytestmark = pytest.mark.integration
 
@@ -132,7 +133,7 @@ def run(scenario: Callable[[], Awaitable[None]]) -> None:
 
 
 def hello(**changed: object) -> replication_pb2.PeerFrame:
-    fields: dict[str, object] = {"node_id": "n1", "cluster_id": CLUSTER, "epoch": 5, "target": "n2"}
+    fields: dict[str, object] = {"node_id": "n1", "cluster_id": CLUSTER, "epoch": 5, "target": "n2", "level": LEVEL}
     return replication_pb2.PeerFrame(hello=replication_pb2.PeerHello(**(fields | changed)))  # type: ignore[arg-type]
 
 
@@ -197,11 +198,11 @@ def test_rejected_handshake_emits_no_connection_event() -> None:
 
 def test_peer_too_old_for_the_cluster_version_is_rejected() -> None:
     async def scenario() -> None:
-        async with accepting(level=2) as node, raw_stream(node.address) as old, raw_stream(node.address) as new:
-            response = await send_hello(old, level=1)
+        async with accepting(level=LEVEL + 1) as node, raw_stream(node.address) as old, raw_stream(node.address) as new:
+            response = await send_hello(old, level=LEVEL)
             assert not response.accepted
-            assert "the cluster is at level 2, but this program supports only up to level 1" in response.reason
-            assert (await send_hello(new, level=2)).accepted
+            assert f"is at level {LEVEL + 1}, but this program supports only up to level {LEVEL}" in response.reason
+            assert (await send_hello(new, level=LEVEL + 1)).accepted
 
     run(scenario)
 
@@ -266,7 +267,7 @@ def test_both_peers_are_notified_when_the_connecting_peer_stops() -> None:
 
 def test_peer_is_lost_if_its_stream_ends_while_the_hello_is_acknowledged() -> None:
     async def frames() -> AsyncIterator[replication_pb2.PeerFrame]:
-        yield replication_pb2.PeerFrame(hello={"node_id": "n1", "target": "n2", "cluster_id": CLUSTER, "epoch": 1})
+        yield hello()
 
     async def scenario() -> None:
         events = Events()

@@ -14,9 +14,7 @@ OTHER = b"\x00other"
 
 @pytest.fixture
 def lone() -> Lone:
-    lone = Lone()
-    lone.replica.journal.use_checksums()
-    return lone
+    return Lone()
 
 
 def committed(index: int, term: int = TERM, command: bytes = OTHER, write_time: int = 0) -> CommittedEntry:
@@ -196,26 +194,3 @@ def test_second_leader_of_a_term_is_deposed_together_with_the_first(lone: Lone, 
     lone.append(term=term, index=2, log_term=term, terms=[term], sender="n3")
     assert [response.term for response in lone.take_sent(Kind.STALE_TERM)] == [term + 1]
     assert (lone.replica.leader_id, commands(lone)) == (None, before)
-
-
-def test_replica_sends_no_checks_before_the_cluster_level_allows_them() -> None:
-    lone = Lone()
-    lone.elect()
-    lone.tick(SETTINGS.heartbeat_s)
-    assert commands(lone) == [b"\x01"]
-    assert {append.log_checksum for append in lone.take_sent(Kind.APPEND)} == {0}
-
-
-def test_follower_makes_a_leader_that_has_lost_the_cluster_level_use_checksums(lone: Lone) -> None:
-    leader = Lone()
-    term = leader.elect()
-    lone.append(term=term, index=1, log_term=0, terms=[term], commit=2)
-    lone.sync()
-    lone.machine.applied_index = 2
-    lone.replica = lone.make_replica()
-    lone.replica.journal.use_checksums()
-    lone.append(term=term, index=2, log_term=term, terms=[term])
-    assert lone.replica.journal.last_index == 2
-    (response,) = lone.take_sent(Kind.APPEND_REJECTED)
-    leader.replica.receive("n3", response)
-    assert [message.committed for message in leader.take_sent(Kind.DIVERGED)] == [response.committed]

@@ -24,12 +24,12 @@ def follower_with_backlog() -> Lone:
 
 
 @pytest.mark.parametrize("is_hung", [False, True])
-def test_follower_sends_no_refusal_if_the_leader_cannot_retry_the_transfer(is_hung: bool) -> None:
+def test_follower_with_unapplied_entries_refuses_a_transfer(is_hung: bool) -> None:
     lone = follower_with_backlog()
     lone.replica.election.is_disk_hung = is_hung
     lone.receive(Kind.TIMEOUT_NOW, TERM)
-    assert not lone.take_sent(Kind.TIMEOUT_NOW_REFUSED)
-    assert lone.replica.term == (TERM if is_hung else TERM + 1)
+    assert lone.take_sent(Kind.TIMEOUT_NOW_REFUSED)
+    assert lone.replica.term == TERM
 
 
 def test_lagging_follower_accepts_leadership_after_catching_up_by_snapshot() -> None:

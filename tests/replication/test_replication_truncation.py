@@ -70,7 +70,6 @@ def heartbeat(lone: Lone) -> None:
 def copying() -> Lone:
     """A leader that has written seven times its memory limit while n3 has not acknowledged a snapshot."""
     lone = Lone(settings=replace(SETTINGS, append_bytes_max=2000, append_window_bytes=4000))
-    lone.replica.journal.use_checksums()
     term = lone.elect()
     write(lone, 30)
     lone.receive(Kind.APPEND_REJECTED, term, "n3", index=lone.replica.journal.last_index, retry_index=2)

@@ -38,13 +38,11 @@ def fixed_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def start_cluster(request: pytest.FixtureRequest) -> StartCluster:
-    """Starts a ScriptedCluster with the given knobs and cluster level, and waits until it has settled."""
+    """Starts a ScriptedCluster with the given knobs, and waits until it has settled."""
 
-    def start(level: int | None = None, **overrides: Any) -> ScriptedCluster:
+    def start(**overrides: Any) -> ScriptedCluster:
         cluster = ScriptedCluster(**overrides)
         request.addfinalizer(cluster.end)
-        if level is not None:
-            cluster.founding.level = level
         cluster.start()
         cluster.settle()
         return cluster

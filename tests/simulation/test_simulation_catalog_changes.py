@@ -7,16 +7,13 @@ import pytest
 from scripted_cluster import ScriptedCluster, kill
 from table_builder import table_definition
 
-from node.machine.entries import LOG_ENTRY_VERSION
 from node.storage import keyspace
-from node.storage.identity import has_format_of
 from services.reset import ResetRequest, reset
 from simulation.base.loop import run_on
 from simulation.cluster.router import REGION
 from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2 as pb
-from wire import log_pb2
-from wire.levels import CATALOG_CHANGES_LEVEL
+from wire.levels import FLOOR
 
 pytestmark = [pytest.mark.simulation, pytest.mark.fast]
 
@@ -192,20 +189,17 @@ def test_the_only_router_replaces_a_table_in_two_commits_and_its_rows_are_droppe
     cluster.poll_until(lambda: cluster.newest_catalog().cleanups == 1)
 
 
-def test_the_storage_format_is_raised_in_the_batch_that_first_stores_tables_apart():
+def test_leader_raises_an_older_catalog_to_the_floor_and_stores_its_tables_apart():
     cluster = ScriptedCluster()
-    cluster.founding.level = CATALOG_CHANGES_LEVEL - 1
+    cluster.founding.level = FLOOR - 1
+    cluster.founding.tables.add(
+        table_id=1, name="Old", region=REGION, state=pb.TABLE_ACTIVE, partition_key={"type": pb.KEY_S}
+    )
     try:
         cluster.start()
-        cluster.poll_until(cluster.newest_catalog)
-        create(cluster, "Old")
-        machine = cluster.machines[cluster.leaders()[CATALOG_PARTITION]]
-        replica = machine.process.host.replicas[CATALOG_PARTITION]
-        assert len(stored_records(replica.state)) == 1
-        entry = log_pb2.LogEntry(version=LOG_ENTRY_VERSION)
-        entry.catalog_commands.add(set_level={"level": CATALOG_CHANGES_LEVEL})
-        replica.state.apply(replica.state.applied_index + 1, entry.SerializeToString())
-        replica.state.write_batch_now()
-        assert (len(stored_records(replica.state)), has_format_of(machine.store, CATALOG_CHANGES_LEVEL)) == (3, True)
+        cluster.settle()
+        state = cluster.machines[cluster.leaders()[CATALOG_PARTITION]].process.host.replicas[CATALOG_PARTITION].state
+        assert cluster.newest_catalog().level == FLOOR
+        assert [len(record.tables) for record in stored_records(state)] == [0, 1]
     finally:
         cluster.end()

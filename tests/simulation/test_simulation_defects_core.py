@@ -12,6 +12,7 @@ from replication.log.journal import GroupJournal
 from replication.raft import leader
 from replication.raft.election import Election
 from replication.raft.engine import Engine
+from replication.raft.log_checks import LogChecks
 from replication.raft.members import Members
 from replication.raft.replica import RaftReplica
 from replication.raft.replicator import Replicator
@@ -127,7 +128,9 @@ def ignore_the_boot_id(patch):
 
 
 def trust_terms_alone(patch):
-    patch.setattr(GroupJournal, "use_checksums", lambda self: None)
+    patch.setattr(GroupJournal, "checksum_at", lambda self, index: 0)
+    patch.setattr(GroupJournal, "spilled_checksum", lambda self, entry: 0)
+    patch.setattr(LogChecks, "describe", lambda self, index: None)
 
 
 DEFECTS = {

@@ -8,10 +8,12 @@ from typing import Any
 import pytest
 from scripted_cluster import ScriptedCluster, StartCluster, kill
 
+from node.background import move_steps
 from node.machine.entries import SPLIT_ENTRY_START
 from replication.group import ReplicationSettings
 from replication.log.marks import mark_rebuilding
 from replication.log.records import REGULAR
+from replication.membership import MembershipChange
 from replication.raft.replica import RaftReplica
 from simulation.base.world import Violation
 from simulation.faults.injector import Faults
@@ -21,7 +23,6 @@ from topology.base.ring import HASH_BYTES
 from topology.placement.moves import find
 from topology.settings.cluster import MembershipSettings
 from wire import catalog_pb2, data_pb2, log_pb2, services
-from wire.levels import JOINT_MOVES_LEVEL, LEVEL
 
 pytestmark = pytest.mark.simulation
 
@@ -33,8 +34,8 @@ NO_OUTAGE_S = 0.3
 
 @pytest.fixture
 def start(start_cluster: StartCluster) -> StartCluster:
-    def start(level: int = LEVEL, **knobs: Any) -> ScriptedCluster:
-        cluster = start_cluster(level, **knobs)
+    def start(**knobs: Any) -> ScriptedCluster:
+        cluster = start_cluster(**knobs)
         cluster.create_table("Notes")
         return cluster
 
@@ -163,13 +164,14 @@ def propose(cluster: ScriptedCluster, **command: Any) -> None:
 
 
 @pytest.mark.fast
-def test_upgrade_enables_joint_consensus_only_for_new_replica_moves(start):
-    cluster = start(level=JOINT_MOVES_LEVEL - 1, machines=4, partitions=1)
+def test_move_that_an_older_release_left_with_four_plain_voters_is_finished(start, monkeypatch):
+    cluster = start(machines=4, partitions=1)
     group = group_on(cluster, "n2", 0)
-    move_the_catalog_until(cluster, lambda replica: len(replica.membership.voters) == 4)
-    propose(cluster, set_level={"level": JOINT_MOVES_LEVEL})
-    cluster.run_until(lambda: cluster.newest_catalog().level == JOINT_MOVES_LEVEL)
-    assert (len(group.membership.voters), group.membership.pair) == (4, ())
+    with monkeypatch.context() as older:
+        older.setattr(move_steps, "MembershipChange", lambda kind, node, _replaces="": MembershipChange(kind, node))
+        move_the_catalog_until(cluster, lambda replica: len(replica.membership.voters) == 4)
+        cluster.run_until(lambda: len(group.membership.voters) == 4)
+    assert group.membership.pair == ()
     assert replicas_after_moves(cluster, 0) == ("n2", "n3", "n4")
     move(cluster, 0, "n1", "n2", "n3")
     cluster.run_until(lambda: group.membership.pair == ("n4", "n1"))

@@ -23,7 +23,6 @@ from simulation.base.knobs import Fault
 from simulation.base.loop import run_on
 from simulation.cluster.jobs import Workers
 from simulation.workloads.function import RecordingFunction
-from wire.levels import LATENCIES_LEVEL
 
 pytestmark = pytest.mark.simulation
 
@@ -53,11 +52,8 @@ def survivors_of_a_sweep(cluster: ScriptedCluster) -> list[str]:
     return keys()
 
 
-@pytest.mark.parametrize("level", [None, LATENCIES_LEVEL - 1])
-def test_leader_that_starts_with_a_clock_that_is_ahead_deletes_only_expired_items(
-    start_cluster: StartCluster, level: int | None
-) -> None:
-    cluster = start_expiring(start_cluster, level=level)
+def test_leader_that_starts_with_a_clock_that_is_ahead_deletes_only_expired_items(start_cluster: StartCluster) -> None:
+    cluster = start_expiring(start_cluster)
     leader = cluster.machines[cluster.leaders()[1]]
     leader.clock.jump(HOUR_MS)
     leader.crash(power_loss=False)

@@ -5,7 +5,7 @@ from changing_catalog import ChangingCatalog
 
 from topology.placement import nodes
 from wire import catalog_pb2 as pb
-from wire.levels import MEMBERSHIP_LEVEL, is_command_allowed
+from wire.levels import MEMBERSHIP_LEVEL
 
 pytestmark = pytest.mark.unit
 
@@ -110,10 +110,8 @@ def test_no_replica_is_moved_to_a_draining_node() -> None:
     assert cluster.move(1, "n4", "n2", "n3").reason == "node n4 is lost or being drained"
 
 
-def test_moving_the_catalog_is_refused_until_the_cluster_is_upgraded() -> None:
+def test_moving_the_catalog_is_refused_when_the_log_of_an_older_release_is_replayed() -> None:
     old, new = ChangingCatalog("abca", level=MEMBERSHIP_LEVEL - 1), ChangingCatalog("abca")
     target = {"n1", "n4"} ^ set(new.catalog.partitions[0].replicas)
     assert old.move(0, *target).outcome == pb.CATALOG_REPLICAS_REFUSED
     assert new.move(0, *target).outcome == pb.CATALOG_OK
-    assert not is_command_allowed(pb.CatalogCommand(move_partition={"partition": 0}), MEMBERSHIP_LEVEL - 1)
-    assert is_command_allowed(pb.CatalogCommand(move_partition={"partition": 1}), MEMBERSHIP_LEVEL - 1)

@@ -7,7 +7,6 @@ from topology.catalog.reset import RETIRED_IDS_MAX, is_needed
 from topology.catalog.state_machine import CatalogState
 from topology.catalog.tables import SYSTEM_REGION
 from wire import catalog_pb2 as pb
-from wire.levels import EMPTYING_LEVEL, ONE_STEP_TABLES_LEVEL, RESET_LEVEL, is_command_allowed
 
 pytestmark = pytest.mark.unit
 
@@ -89,14 +88,6 @@ def test_reset_prevents_the_creation_of_a_pending_global_table_replica() -> None
     departure = find_departure(state.catalog.departures, 8)
     assert departure is not None
     assert {member.state for member in departure.members} == {pb.MEMBER_GONE}
-
-
-def test_reset_commands_are_refused_until_the_cluster_is_upgraded() -> None:
-    assert is_command_allowed(reset(1), RESET_LEVEL)
-    assert not is_command_allowed(reset(1), RESET_LEVEL - 1)
-    for command in (emptying({2: 1}), emptying({}, has_one_router=True), forget_retired(2)):
-        assert is_command_allowed(command, EMPTYING_LEVEL)
-        assert not is_command_allowed(command, EMPTYING_LEVEL - 1)
 
 
 def emptying(kept: dict[int, int], *, has_one_router: bool = False) -> pb.CatalogCommand:
@@ -210,4 +201,3 @@ def test_the_only_router_deletes_a_table_in_one_step_unless_it_has_a_stream(fiel
     command = pb.CatalogCommand(delete_table={"name": "t", "region": "eu", "has_one_router": has_one_router})
     assert state.apply(command).table.state == pb.TABLE_DELETING
     assert (list(state.catalog.retired_ids), state.table_by_name("eu", "t") is None) == (retired, bool(retired))
-    assert is_command_allowed(command, ONE_STEP_TABLES_LEVEL - 1) is not has_one_router

@@ -135,12 +135,11 @@ def test_defaults_are_the_documented_ones() -> None:
     }
 
 
-def test_saved_settings_omit_unused_sections_that_older_versions_do_not_know() -> None:
+def test_saved_settings_omit_unused_sections() -> None:
     written = load_settings(GOOD + "streams: {delay_ms: 5}", "good").model_dump(mode="json")
     newer_sections = {"streams", "functions", "failure_destinations", "kinesis", "security", "kms"}
     assert written.keys() & newer_sections == {"streams"}
     assert "splits" not in written
-    assert "count_max" not in written["partitions"]
 
 
 @pytest.mark.parametrize(("given", "limit"), [("{}", 64), ("{count: 100}", 100), ("{count: 2, count_max: 3}", 3)])
@@ -367,26 +366,14 @@ def test_invalid_private_link_settings_are_refused_with_the_cause(text: str, pro
     assert problem in str(caught.value)
 
 
-def test_settings_that_enable_encryption_stay_readable_by_older_versions() -> None:
+def test_settings_that_enable_encryption_stay_readable_by_the_last_release() -> None:
     written = load_settings("security: {encryption: all}", "cluster.yaml").model_dump(mode="json")
-    assert (written["security"], "private_links" in written) == ({"encryption": "all", "root_key_file": ""}, False)
-
-
-def test_unset_vector_capacity_settings_are_not_serialized() -> None:
-    written = CapacitySettings(throttling=True, vector_write_bytes=5).model_dump(mode="json")
-    assert [name for name in written if name.startswith("vector")] == ["vector_write_bytes"]
+    assert written["security"].keys() == {"encryption", "root_key_file", "access_file", "certificates"}
 
 
 def test_error_rate_without_fault_injection_is_refused() -> None:
     with pytest.raises(SettingsError, match="an error rate requires `enabled: true`"):
         load_settings("fault_injection: {write_error_rate: 0.1}", "cluster.yaml")
-
-
-def test_unused_error_rates_are_omitted_from_the_settings_that_older_versions_read() -> None:
-    text = "{fault_injection: {enabled: true}, dynamodb_local: {shared_db: true}}"
-    resolved = load_settings(text, "cluster.yaml").model_dump(mode="json")
-    assert resolved["fault_injection"] == {"enabled": True}
-    assert resolved["dynamodb_local"] == {"shared_db": True, "reject_ping": False}
 
 
 def test_parsing_stops_at_the_first_value_beyond_the_limit() -> None:

@@ -1,8 +1,7 @@
-"""A rolling upgrade from each released version loses nothing while clients write and change tables."""
+"""A rolling upgrade from the last release loses nothing under load. Older clusters must be stopped first."""
 
 import json
 import os
-import re
 import subprocess
 import sys
 import threading
@@ -20,28 +19,22 @@ from cli.inspection.stores import newest_catalog
 from local.settings.config_file import read_settings
 from testbed.harness.clients import client_of, make_table
 from testbed.harness.settings import free_http_port, settings_text
-from wire.levels import LEVEL, storage_format
+from wire.levels import FLOOR, STORAGE_FORMATS
 
 ROOT = HERE.parents[1]
-# The first two releases and the latest; the first has no levels. The releases in between are tested by their data
-# (test_upgrade_data.py). A source archive or a shallow clone has none of these commits.
-FIRST, SECOND, LATEST = "469a5f8", "df8d258", "7d871606"
+# The first release, which has no levels, the newest one below the floor, and the last. The others are tested by their
+# data (test_upgrade_data.py). A source archive or a shallow clone has none of these commits.
+FIRST, BELOW_FLOOR, LATEST = "469a5f8", "7d871606", "2b5cd3b2"
 TABLE = "counters"
 # Without a pause, the load takes a whole core from the processes that are being restarted.
 PAUSE_S = 0.02
 STREAM = {"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"}
 TIME_TO_LIVE = {"Enabled": True, "AttributeName": "expires"}
-# Each is refused by a different component: a node, the table of schedules, and the link between regions.
-NEW_COMMANDS = (
-    ("stream", "delay", "100"),
-    ("backup", "schedule", TABLE, "0 3 * * *", "--keep", "7"),
-    ("region", "delay", "us-east-1", "us-west-1", "2s"),
-)
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 
 
-@pytest.fixture(scope="module", params=(FIRST, SECOND, LATEST))
+@pytest.fixture
 def earlier(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A directory with the source of an earlier version."""
     packed = subprocess.run(["git", "archive", request.param], cwd=ROOT, capture_output=True, check=False)
@@ -56,7 +49,7 @@ def earlier(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
 
 def earlier_trizone(program: Path, data: Path, *arguments: str) -> str:
     """Run a command of an earlier version, which starts processes of that version."""
-    module = "cli.main" if program.name == LATEST else "tools.cli"
+    module = "tools.cli" if program.name == FIRST else "cli.main"
     done = subprocess.run(
         [sys.executable, "-P", "-m", module, *arguments, "--data", str(data)],
         cwd=program,
@@ -96,6 +89,13 @@ class Load(threading.Thread):
     def stop(self) -> None:
         self._stops.set()
         self.join()
+
+    def check(self) -> None:
+        assert self.failures == []
+        assert len(self.written) == 50
+        for key, number in self.written.items():
+            item = self._client.get_item(TableName=TABLE, Key={"pk": {"S": key}}, ConsistentRead=True)["Item"]
+            assert item["n"]["N"] == str(number)
 
 
 class TableChanges(threading.Thread):
@@ -153,31 +153,6 @@ class TableChanges(threading.Thread):
         assert [stream.table_name for stream in stored.streams] == self.created
 
 
-def check_level_of_first_version(client: Any, data: Path, items: list[Any]) -> None:
-    """A node that is downgraded to the first version could not read the data that these requests write."""
-    with pytest.raises(ClientError, match=r"TransactWriteItems cannot be used .* `trizone upgrade finish`"):
-        client.transact_write_items(TransactItems=items)
-    make_table(client_of(client.meta.endpoint_url, region="us-west-1", retries=True), TABLE)
-    for command in NEW_COMMANDS:
-        assert re.search(r"trizone\s+upgrade\s+finish", refusal(run_trizone, *command, "--data", data).message)
-
-
-def check_level_of_second_version(client: Any, _data: Path, items: list[Any]) -> None:
-    """The second version's features keep working. Its workers would ignore the encryption of an export."""
-    client.transact_write_items(TransactItems=items)
-    recovery = {"PointInTimeRecoveryEnabled": True}
-    client.update_continuous_backups(TableName=TABLE, PointInTimeRecoverySpecification=recovery)
-    arn = client.describe_table(TableName=TABLE)["Table"]["TableArn"]
-    with pytest.raises(ClientError, match="`trizone upgrade finish`"):
-        client.export_table_to_point_in_time(TableArn=arn, S3Bucket="exports", S3SseAlgorithm="AES256")
-
-
-def check_new_nodes_and_splits_are_refused(data: Path) -> None:
-    assert "next: trizone upgrade finish" in refusal(run_trizone, "node", "add", "--data", data).message
-    message = refusal(run_trizone, "partition", "split", "1", "--data", data).message
-    assert re.search(r"until the cluster's upgrade is finished\s+next: trizone upgrade fin", message)
-
-
 def split_and_scan(client: Any, data: Path) -> None:
     """Rows that the earlier version wrote end up in both halves, and are still read once."""
 
@@ -190,55 +165,85 @@ def split_and_scan(client: Any, data: Path) -> None:
     assert keys() == before
 
 
-def test_cluster_of_an_earlier_version_is_upgraded_under_load(earlier: Path, tmp_path: Path) -> None:
-    data, config = tmp_path / "data", tmp_path / "cluster.yaml"
+def start_earlier(earlier: Path, data: Path) -> Any:
+    """Start a cluster of an earlier version with one table, and return its client."""
     # The file names the ports: those versions would choose them outside this worker's range.
-    overrides, first_port = {"partitions": {"count": 3}}, free_http_port(data, 9)
+    config, overrides, first_port = (
+        data.with_name("cluster.yaml"),
+        {"partitions": {"count": 3}},
+        free_http_port(data, 9),
+    )
     config.write_text(settings_text(nodes=3, routers=1, overrides=overrides, data_folders={}, first_port=first_port))
-    port = read_settings(config).routers[0].http_port
     earlier_trizone(earlier, data, "up", "--detach", "--config", str(config))
-    load = changes = None
+    client = client_of(f"http://127.0.0.1:{read_settings(config).routers[0].http_port}", retries=True)
+    make_table(client, TABLE)
+    return client
+
+
+def pids(earlier: Path, data: Path) -> list[int]:
+    status = json.loads(earlier_trizone(earlier, data, "status", "--json"))
+    return [process["pid"] for process in (*status["nodes"], *status["routers"])]
+
+
+@pytest.mark.parametrize("earlier", [LATEST], indirect=True)
+def test_cluster_of_the_last_release_is_upgraded_under_load(earlier: Path, tmp_path: Path) -> None:
+    data, threads = tmp_path / "data", []
     try:
-        client = client_of(f"http://127.0.0.1:{port}", retries=True)
-        make_table(client, TABLE)
+        client = start_earlier(earlier, data)
         # Retries are for the connections that the only router closes: they must not hide an error response.
         statuses: set[int | None] = set()
         client.meta.events.register(
             "needs-retry.*", lambda response, **_: statuses.add(response and response[0].status_code)
         )
-        load = Load(client)
-        load.start()
-        if earlier.name == LATEST:
-            changes = TableChanges(client_of(f"http://127.0.0.1:{port}", retries=True))
-            changes.start()
+        load, changes = threads = [Load(client), TableChanges(client_of(client.meta.endpoint_url, retries=True))]
+        for thread in threads:
+            thread.start()
         # Both versions at once: one node of three is new, then two.
-        output = run_in_subprocess(data, "upgrade")
-        assert "every process runs this version" in output
-        assert statuses - {None} == {200}
-        items = [{"Put": {"TableName": TABLE, "Item": {"pk": {"S": name}}}} for name in ("one", "two", "three")]
-        if earlier.name != LATEST:
-            check_level = check_level_of_first_version if earlier.name == FIRST else check_level_of_second_version
-            check_level(client, data, items)
-            check_new_nodes_and_splits_are_refused(data)
-        assert "is at level" in run_in_process(data, "upgrade", "finish")
+        assert "every process runs this version" in run_in_subprocess(data, "upgrade")
+        # A node can be rolled back.
         run_in_process(data, "stop", "n3")
-        with pytest.raises(AssertionError, match=f"storage format {storage_format(LEVEL)}"):
-            earlier_trizone(earlier, data, "start", "n3")
-        run_in_subprocess(data, "start", "n3")
-        client.transact_write_items(TransactItems=items)
-        if earlier.name == SECOND:
-            split_and_scan(client, data)
-            assert "node n4 has joined" in run_in_subprocess(data, "node", "add")
-            assert json.loads(run_in_process(data, "node", "list", "--json"))["nodes"][3]["replicas"] > 0
+        earlier_trizone(earlier, data, "start", "n3")
+        run_in_subprocess(data, "upgrade")
+        assert "is at level" in run_in_process(data, "upgrade", "finish")
         load.stop()
-        assert load.failures == []
-        assert len(load.written) == 50
-        for key, number in load.written.items():
-            item = client.get_item(TableName=TABLE, Key={"pk": {"S": key}}, ConsistentRead=True)["Item"]
-            assert item["n"]["N"] == str(number)
-        if changes is not None:
-            changes.check(data)
+        assert statuses - {None} == {200}
+        load.check()
+        changes.check(data)
     finally:
-        for thread in filter(None, (load, changes)):
+        for thread in threads:
             thread.stop()
+        run_in_process(data, "down")
+
+
+@pytest.mark.parametrize("earlier", [FIRST, BELOW_FLOOR], indirect=True)
+def test_older_cluster_refuses_a_rolling_upgrade_and_is_stopped_and_started(earlier: Path, tmp_path: Path) -> None:
+    data, load = tmp_path / "data", None
+    try:
+        client = start_earlier(earlier, data)
+        load, before, stored = Load(client), pids(earlier, data), (data / "cluster.yaml").read_text()
+        load.start()
+        assert "stop all its nodes" in refusal(run_trizone, "upgrade", "--data", data).message
+        assert pids(earlier, data) == before
+        earlier_trizone(earlier, data, "stop", "n3")
+        for command in (["start", "n3"], ["up", "--detach", "--config", str(tmp_path / "cluster.yaml")]):
+            with pytest.raises(AssertionError, match=r"n1, n2 is too old"):
+                run_in_subprocess(data, *command)
+        earlier_trizone(earlier, data, "start", "n3")
+        load.stop()
+
+        run_in_process(data, "down")
+        run_in_subprocess(data, "up", "--detach", "--config", str(tmp_path / "cluster.yaml"))
+        load.check()
+        client.transact_write_items(TransactItems=[{"Put": {"TableName": TABLE, "Item": {"pk": {"S": "new"}}}}])
+        split_and_scan(client, data)
+        assert "node n4 has joined" in run_in_subprocess(data, "node", "add")
+        assert json.loads(run_in_process(data, "node", "list", "--json"))["nodes"][3]["replicas"] > 0
+        run_in_process(data, "stop", "n3")
+        # The older version would already reject the new settings.
+        (data / "cluster.yaml").write_text(stored)
+        with pytest.raises(AssertionError, match=f"storage format {STORAGE_FORMATS[FLOOR]}"):
+            earlier_trizone(earlier, data, "start", "n3")
+    finally:
+        if load is not None:
+            load.stop()
         run_in_process(data, "down")

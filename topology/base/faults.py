@@ -56,7 +56,6 @@ class Parameter:
             return self.default
         if self.is_repeatable and isinstance(value, list | tuple) and value:
             values = list(dict.fromkeys(replace(self, is_repeatable=False).checked(one) for one in value))
-            # Routers of older versions accept only one value.
             return values if len(values) > 1 else values[0]
         if not (
             type(value) in ((int, float) if self.type is float else (self.type,))

@@ -13,7 +13,6 @@ from typing import Final
 from topology.placement.splits import children_of, data_partitions, last_splits_ms, planned_count, ring_of
 from topology.settings.partitions import SplitSettings
 from wire import catalog_pb2 as pb
-from wire.levels import SPLITS_LEVEL
 
 # A split cannot divide a partition key, so it is useless if a single key has more than this share of the weight.
 ONE_KEY_SHARE_MAX: Final = 0.6
@@ -30,7 +29,7 @@ def may_split(catalog: pb.Catalog, partition_id: int, settings: SplitSettings, c
 
 def splittable_from_ms(catalog: pb.Catalog, settings: SplitSettings, count_max: int) -> dict[int, int]:
     """Map each partition that may split automatically to the Unix time at which its rest ends, or to 0."""
-    if not settings.automatic or catalog.level < SPLITS_LEVEL or planned_count(catalog) >= count_max:
+    if not settings.automatic or planned_count(catalog) >= count_max:
         return {}
     split_at_ms, from_ms = last_splits_ms(catalog), {}
     for partition in data_partitions(catalog):

@@ -23,7 +23,7 @@ from topology.settings.functions import DestinationSettings, FunctionSettings, K
 from topology.settings.partitions import PartitionSettings, SplitSettings
 from topology.settings.regions import OtherRegion, RegionSettings
 from topology.settings.security import KmsSettings, PrivateLink, SecuritySettings
-from topology.settings.values import ExtendedSection, Section
+from topology.settings.values import Section, SparseSection
 from topology.settings.vectors import VectorSettings
 
 MIB = 1024 * 1024
@@ -72,7 +72,7 @@ class NodeSettings(Section):
         return self.data or f"nodes/{self.id}"
 
 
-class RouterSettings(ExtendedSection):
+class RouterSettings(SparseSection):
     """A router, with its ports for HTTP clients, the gRPC SDK and metrics."""
 
     id: Identifier
@@ -86,7 +86,7 @@ class RouterSettings(ExtendedSection):
     # The address to bind, if it is not `http_host`.
     listen_host: ListenHost = ""
 
-    newer_keys = ("az",)
+    omitted_keys = ("az",)
 
     @property
     def bind_host(self) -> str:
@@ -154,7 +154,7 @@ class TimeoutSettings(Section):
     index_wait_ms: Annotated[int, Field(ge=0, le=INDEX_WAIT_MS_MAX)] = 0
 
 
-class LimitSettings(ExtendedSection):
+class LimitSettings(Section):
     """Limits on queues and resources (invariant 8 in docs/development/architecture.md)."""
 
     request_body_bytes_max: Annotated[int, Field(ge=1024, le=32 * MIB)] = 16 * MIB
@@ -166,8 +166,6 @@ class LimitSettings(ExtendedSection):
     router_memory_bytes: MemoryBytes = 0
     tables_max: Annotated[int, Field(ge=1, le=100_000)] = 2500
     function_processes_max: Annotated[int, Field(ge=1, le=1024)] = 32
-
-    newer_keys = ("function_processes_max",)
 
 
 class BackgroundSettings(Section):
@@ -193,14 +191,12 @@ class StreamSettings(Section):
     when_full: Literal["throttle", "trim"] = "throttle"
 
 
-class FaultInjectionSettings(ExtendedSection):
+class FaultInjectionSettings(Section):
     """Whether nodes accept fault injection commands (node.faults). Never enable this in production."""
 
     enabled: bool = False
     read_error_rate: Annotated[float, Field(ge=0, le=1)] = 0
     write_error_rate: Annotated[float, Field(ge=0, le=1)] = 0
-
-    newer_keys = ("read_error_rate", "write_error_rate")
 
     @model_validator(mode="after")
     def _rates_take_effect(self) -> Self:
@@ -213,7 +209,7 @@ class LoggingSettings(Section):
     level: Literal["debug", "info", "warning", "error"] = "info"
 
 
-class ClusterSettings(ExtendedSection):
+class ClusterSettings(SparseSection):
     cluster: ClusterIdentity = ClusterIdentity()
     account_id: AccountId = DEFAULT_ACCOUNT
     nodes: Annotated[tuple[NodeSettings, ...], Field(min_length=1, max_length=1024)]
@@ -245,7 +241,7 @@ class ClusterSettings(ExtendedSection):
     fault_injection: FaultInjectionSettings = FaultInjectionSettings()
     logging: LoggingSettings = LoggingSettings()
 
-    newer_keys = (
+    omitted_keys = (
         *("streams", "functions", "failure_destinations", "kinesis", "archive", "s3", "regions", "membership"),
         *("security", "kms", "private_links", "dax", "capacity", "dynamodb_local", "splits", "account_id", "vectors"),
     )

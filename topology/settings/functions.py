@@ -16,7 +16,7 @@ from pydantic import (
 )
 from pydantic_core import PydanticCustomError
 
-from topology.settings.values import ExtendedSection, Section
+from topology.settings.values import Section, SparseSection
 
 # These names become part of file names.
 NAME: Final = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,255}")
@@ -90,7 +90,7 @@ Credential = Annotated[str, must_be(re.compile(r"[!-~]+").fullmatch, "ASCII with
 Endpoint = Annotated[str, must_be(lambda text: not text or is_url(text), "a URL")]
 
 
-class FunctionSettings(ExtendedSection):
+class FunctionSettings(SparseSection):
     """Maps a Lambda function name to the Python handler or URL that implements it."""
 
     name: Annotated[str, must_be(_is_function_name, f"1 to {_FUNCTION_NAME_CHARACTERS_MAX} {_NAME_CHARACTERS}")]
@@ -113,7 +113,7 @@ class FunctionSettings(ExtendedSection):
             raise PydanticCustomError("two_identities", "give either a role or AWS_ACCESS_KEY_ID in env, not both")
         return self
 
-    newer_keys = ("root", "python", "env", "role")
+    omitted_keys = ("root", "python", "env", "role")
 
 
 class DestinationSettings(Section):

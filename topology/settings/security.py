@@ -9,7 +9,7 @@ from pydantic import Field, StringConstraints
 
 from runtime.origins import ANY, is_pattern
 from topology.settings.functions import Credential, Endpoint, is_path, must_be
-from topology.settings.values import ExtendedSection, Section
+from topology.settings.values import Section, SparseSection
 
 _DAY_MS: Final = 24 * 3600 * 1000
 
@@ -23,7 +23,7 @@ _OptionalPath = Annotated[str, must_be(lambda text: not text or is_path(text), "
 _Port = Annotated[int, Field(ge=0, le=65535)]
 
 
-class SecuritySettings(ExtendedSection):
+class SecuritySettings(SparseSection):
     encryption: Literal["requested", "all"] = "requested"
     root_key_file: Annotated[str, must_be(_is_key_file, "an absolute path, or one that starts with ~/")] = ""
     # Users, roles, access keys and policies. If it is set, signatures are checked and policies are enforced.
@@ -33,7 +33,7 @@ class SecuritySettings(ExtendedSection):
     # The web pages that may call the cluster, besides those on this machine.
     allowed_origins: tuple[Annotated[str, must_be(is_pattern, "an origin such as https://example.com")], ...] = ()
 
-    newer_keys = ("access_file", "certificates", "allowed_origins")
+    omitted_keys = ("allowed_origins",)
 
     @property
     def origins(self) -> tuple[str, ...]:

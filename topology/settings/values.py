@@ -31,16 +31,19 @@ class Section(BaseModel):
         return {key: coerce(value, kinds[key]) if key in kinds else value for key, value in given.items()}
 
 
-class ExtendedSection(Section):
-    """A section with keys that older versions reject. They read the same resolved file during a rolling upgrade."""
+class SparseSection(Section):
+    """A section whose `omitted_keys` are not written while they have their defaults.
 
-    # These keys are omitted from the resolved file while they have their defaults.
-    newer_keys: ClassVar[tuple[str, ...]]
+    Whoever reads the file then does not take them for the user's choice. List every key that is newer than the last
+    release too: it reads the same resolved file during a rolling upgrade, and rejects unknown keys.
+    """
+
+    omitted_keys: ClassVar[tuple[str, ...]]
 
     @model_serializer(mode="wrap", when_used="json")
     def _without_unused_keys(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
         defaults = {
-            name: type(self).model_fields[name].get_default(call_default_factory=True) for name in self.newer_keys
+            name: type(self).model_fields[name].get_default(call_default_factory=True) for name in self.omitted_keys
         }
         unused = [name for name, default in defaults.items() if getattr(self, name) == default]
         return {name: value for name, value in serialize(self).items() if name not in unused}

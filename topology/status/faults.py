@@ -163,8 +163,7 @@ def failing_routers(rules: Mapping[str, Sequence[Json]]) -> frozenset[str]:
 def request_faults(rules: Mapping[str, Sequence[Json]]) -> Iterator[ActiveFault]:
     faults: dict[str, ActiveFault] = {}
     for router, rule in ((name, one) for name in sorted(rules) for one in rules[name]):
-        # Routers of older versions send no sentence.
-        new = ActiveFault(rule["id"], REQUEST, rule.get("sentence", f"request fault: {rule['text']}"), rule["ms_left"])
+        new = ActiveFault(rule["id"], REQUEST, rule["sentence"], rule["ms_left"])
         part = Part(router, rule["id"], f"{rule['text']} ({rule['injections']} injected)", rule["ms_left"])
         known = faults.get(rule["id"], new)
         faults[rule["id"]] = replace(known, processes=(*known.processes, router), parts=(*known.parts, part))

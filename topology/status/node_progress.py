@@ -11,7 +11,6 @@ from typing import Final
 from topology.placement import balance, nodes
 from topology.status.health import describe_partitions, leader_of
 from wire import catalog_pb2, data_pb2
-from wire.levels import MEMBERSHIP_LEVEL
 
 WAITING: Final = "waiting"
 COPYING: Final = "copying"
@@ -45,7 +44,7 @@ class Move:
 
 
 def newest_layout(statuses: Iterable[data_pb2.NodeStatus]) -> catalog_pb2.Catalog | None:
-    """The layout with the highest version. None if no node has a catalog yet, or all run an older version."""
+    """The layout with the highest version. None if no node has a catalog yet."""
     layouts = [status.layout for status in statuses if status.layout.nodes]
     return max(layouts, key=lambda layout: layout.version, default=None)
 
@@ -130,7 +129,7 @@ def advice(
     present = [node for node in layout.nodes if not node.lost]
     silent = [node for node in present if node.id not in responding]
     holders = [node for node in silent if nodes.held_by(layout, node.id)]
-    if not holders or layout.level < MEMBERSHIP_LEVEL:
+    if not holders:
         return lines
     if nodes.is_outage(silent, len(present)):
         outage = f"more than a third of the nodes are down ({_names(silent)}); none is replaced automatically"

@@ -77,8 +77,7 @@ def failed_jobs(report: Json, now_ms: int, time_text: Callable[[int], str]) -> I
     """
     succeeded = set()
     for job in sorted(report["jobs"], key=lambda one: one["id"], reverse=True):
-        # Routers of older versions report no end time.
-        if not job.get("ended_ms") or job["is_cancelled"]:
+        if not job["ended_ms"] or job["is_cancelled"]:
             continue
         work = job["kind"], job["table_arn"]
         if not job["failure"]:
