@@ -223,7 +223,7 @@ bench-page: $(TESTS)
 	$(BENCHMARKS) page load-reports/figures.json load-reports/figures-2.json load-reports/figures-3.json
 
 # This updates docs/chaos/operating_under_fault.md, and the README's chart and outage table.
-SCENARIOS ?= $(shell sed -n '/^## Every single fault/q; s/^| `\([a-z0-9-]*\)` |.*/\1/p' docs/chaos/operating_under_fault.md)
+SCENARIOS ?= $(shell sed -n '/^## Every single fault/q; s/^| `\([a-z0-9-]*\)` .*/\1/p' docs/chaos/operating_under_fault.md)
 chaos-page: $(TESTS) ## Run the chaos scenarios and write their results into the docs
 	for name in $(SCENARIOS); do \
 		rm -rf chaos-reports/page; \

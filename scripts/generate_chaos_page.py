@@ -35,17 +35,19 @@ def row(result: RunResult) -> str:
         sum(getattr(total, name) for total in result.totals) for name in ("ok", "failed", "not_sent", "unknown")
     )
     writes, reads = (worst_gaps([gap for gap in result.gaps if gap.kind == kind]) for kind in ("write", "eventual"))
-    cells = [f"`{result.scenario}`", f"{ok:,}", f"{refused + not_sent:,}", f"{unknown:,}"]
+    status = status_of(result)
+    verdict = "" if status == "passed" else f" ({status})"
+    cells = [f"`{result.scenario}`{verdict}", f"{ok:,}", f"{refused + not_sent:,}", f"{unknown:,}"]
     cells += [f"{percentile(writes, 0.5):,.0f}" if writes else "–"]
     cells += [f"{found[-1]:,.0f}" if found else "–" for found in (writes, reads)]
-    return f"| {' | '.join([*cells, status_of(result)])} |"
+    return f"| {' | '.join(cells)} |"
 
 
 def with_rows(page: str, results: Iterable[RunResult]) -> str:
     """Return the page with the rows of these runs replaced."""
     for result in results:
         line = row(result)
-        found = re.compile(rf"^\| `{re.escape(result.scenario)}` \|.*$", re.MULTILINE)
+        found = re.compile(rf"^\| `{re.escape(result.scenario)}` .*$", re.MULTILINE)
         page, count = found.subn(line.replace("\\", r"\\"), page)
         if not count:
             raise ValueError(f"{PAGE} has no table row for {result.scenario}")
@@ -54,9 +56,7 @@ def with_rows(page: str, results: Iterable[RunResult]) -> str:
 
 def readme_rows(page: str) -> dict[str, str]:
     """Build the README's rows from the table in `page`, and return them by their labels."""
-    rows = {
-        cells[1].strip(" `"): cells for line in page.splitlines() if len(cells := line.split("|")) > WRITE_GAP_COLUMN
-    }
+    rows = {line.split("`")[1]: line.split("|") for line in page.splitlines() if line.startswith("| `")}
     return {label: f"| {label} | {rows[name][WRITE_GAP_COLUMN].strip()} ms |" for name, label in README_LABELS.items()}
 
 

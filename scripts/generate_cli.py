@@ -23,8 +23,8 @@ NOTES = Path(__file__).with_name("cli_notes.md")
 # Starts the notes of one command. The text before the first such heading is the page's introduction.
 _NOTES_HEADING = re.compile(r"^## `trizone (.+)`\n", re.MULTILINE)
 _EXAMPLE = "Example: "
-# The page's conventions describe these options, and say which commands have them.
-_CONVENTIONAL_OPTIONS = ("Data directory of the cluster.", "Print the output as JSON.")
+# The help text of `--data` where the page's conventions apply to it.
+_DATA_HELP = "Data directory of the cluster."
 # The help texts of arguments that the conventions describe, or that only repeat the argument's name.
 _OBVIOUS_ARGUMENT = re.compile(
     r"Process name, such as .*|(Node|Router) name, such as \w+\.|(First|Second) region\b.*"
@@ -86,13 +86,15 @@ def _section(command: Any, path: str, notes: dict[str, str], described: Mapping[
     own = {name: entry for name, entry in _entries(command).items() if described.get(name) != entry}
     yield f"{'#' * (2 + path.count(' '))} `trizone {path}`"
     yield wrap(" ".join(line for line in lines if line and not line.startswith(_EXAMPLE)))
-    if arguments := " ".join(map(_argument_syntax, filter(_is_argument, command.params))):
-        examples = [f"Example: `{example}`" for example in _examples(lines, path)]
-        yield "\n".join([f"Arguments: `{arguments}`.", *examples[:1]])
+    arguments = [_name(argument) for argument in filter(_is_argument, command.params)]
+    if not own.keys() >= set(arguments):
+        yield f"Arguments: `{' '.join(arguments)}`."
     yield _bullets(own.values())
     named = [f"`{_name(option)}`" for option in _options(command) if _name(option) not in own]
     if named and not subcommands:
         yield wrap(f"Shared options: {', '.join(named)}.")
+    if arguments and (examples := _examples(lines, path)):
+        yield f"Example: `{examples[0]}`"
     yield notes.pop(path, "")
     if shared:
         yield "Shared by subcommands:"
@@ -102,9 +104,9 @@ def _section(command: Any, path: str, notes: dict[str, str], described: Mapping[
 
 
 def _examples(help_lines: Iterable[str], path: str) -> list[str]:
-    """The examples in a command's help that show an option's value or the form of an argument."""
+    """The examples in a command's help that show the form of an argument."""
     examples = [line.removeprefix(_EXAMPLE).partition("  ")[0] for line in help_lines if line.startswith(_EXAMPLE)]
-    plain = re.compile(rf"trizone {path}( \w[\w-]*)*( --[\w-]+)*")
+    plain = re.compile(rf"trizone {path}( \w[\w-]*)*( --\w.*)?")
     return [example for example in examples if not plain.fullmatch(example)]
 
 
@@ -117,11 +119,12 @@ def _is_argument(parameter: Any) -> bool:
 
 
 def _options(command: Any) -> list[Any]:
-    """The options of a command, except for those that the conventions describe."""
+    """The options of a command, except for those that the conventions or docs/reference/json.md describe."""
     return [
         parameter
         for parameter in command.params
-        if not (parameter.hidden or _is_argument(parameter) or parameter.help in _CONVENTIONAL_OPTIONS)
+        if not (parameter.hidden or _is_argument(parameter) or parameter.help == _DATA_HELP)
+        and not ("--json" in parameter.opts and parameter.is_flag)
     ]
 
 
@@ -147,16 +150,14 @@ def _shared_entries(commands: Iterable[Any]) -> dict[str, str]:
     return shared
 
 
-def _argument_syntax(argument: Any) -> str:
-    """An argument as in a usage line, such as `FILE...` or `[TABLE]`."""
-    name = _name(argument)
+def _name(parameter: Any) -> str:
+    """An option's first spelling, or an argument as in a usage line, such as `FILE...` or `[TABLE]`."""
+    if not _is_argument(parameter):
+        return str(parameter.opts[0])
+    name: str = parameter.metavar or parameter.name.upper()
     if name.startswith("["):
         return name
-    return (name if argument.required else f"[{name}]") + ("..." if argument.nargs == -1 else "")
-
-
-def _name(parameter: Any) -> str:
-    return str((parameter.metavar or parameter.name.upper()) if _is_argument(parameter) else parameter.opts[0])
+    return (name if parameter.required else f"[{name}]") + ("..." if parameter.nargs == -1 else "")
 
 
 def _spellings(parameter: Any, command: Any) -> list[str]:

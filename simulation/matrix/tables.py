@@ -51,13 +51,12 @@ def matrix_table(outcomes: Outcomes) -> str:
 
 
 def pairs_table(outcomes: Outcomes) -> str:
-    """Return a row for each fault, with its worst results together with any other."""
-    rows = []
-    for name in FAULTS:
-        if found := _of_fault(outcomes, name):
-            cells = ([one for case, one in found.items() if case.is_slow == is_slow] for is_slow in (False, True))
-            rows.append([f"`{name}`", *map(_cell, cells)])
-    return _markdown(["One of two faults", "Without a slow part", "With a slow part"], rows)
+    """Return the worst results of the pairs without and with a slow part."""
+    rows = [
+        [title, _cell([outcome for case, outcome in outcomes.items() if case.is_slow == is_slow])]
+        for title, is_slow in (("Without a slow part", False), ("With a slow part", True))
+    ]
+    return _markdown(["Two faults", "Worst result"], rows)
 
 
 def with_table(page: str, table: str) -> str:

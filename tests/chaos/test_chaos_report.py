@@ -420,8 +420,11 @@ def test_result_and_report_are_unchanged_by_saving_and_loading(tmp_path: Path) -
 
 def test_chaos_result_is_rendered_as_a_table_row_and_an_svg_for_the_docs() -> None:
     line = row(RESULT)
-    assert line == "| `kill-leader` | 13,960 | 3 | 21 | 100 | 100 | – | passed |"
+    assert line == "| `kill-leader` | 13,960 | 3 | 21 | 100 | 100 | – |"
     assert with_rows("a\n| `kill-leader` | old |\nb", [RESULT]) == f"a\n{line}\nb"
+    failed = row(replace(RESULT, broke="a node exited"))
+    assert failed.startswith("| `kill-leader` (failed) |")
+    assert with_rows(failed, [RESULT]) == line
     with pytest.raises(ValueError, match="no table row for kill-leader"):
         with_rows("| `other` | old |", [RESULT])
     result = replace(RESULT, about=HOSTILE, faults=(replace(RESULT.faults[0], victims=("n1", "r1")),))

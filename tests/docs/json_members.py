@@ -79,7 +79,10 @@ def _of_schema(schema: Any, path: str, definitions: Mapping[str, Any]) -> Iterat
 
 
 def table_of(members: Members) -> str:
-    """A Markdown table with a row for each object. Objects that have the same members share a row."""
+    """A Markdown table with a row for each object. Objects that have the same members share a row.
+
+    A document that is a single object gets one line instead.
+    """
     objects: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
     for path in sorted(members):
         if path and not path.endswith(("[]", ".*")):
@@ -91,6 +94,8 @@ def table_of(members: Members) -> str:
         rows[text].append(f"`.{path.removeprefix('.')}`")
     if not rows:
         return ""
+    if list(objects) == [""]:
+        return f"Members: {next(iter(rows))}.\n"
     return "| Object | Members |\n|---|---|\n" + "".join(
         f"| {', '.join(paths)} | {text} |\n" for text, paths in rows.items()
     )

@@ -40,7 +40,7 @@ ROOT = Path(__file__).parents[2]
 PAGE = ROOT / "docs" / "reference" / "json.md"
 RECORD = "TRIZONE_RECORD_JSON"
 # A section's heading, which names its commands, and its table.
-SECTION = re.compile(r"^(?P<heading>## `.+`\n\n)(?:(?:\|.*\n)+\n?)?", re.MULTILINE)
+SECTION = re.compile(r"^(?P<heading>## `.+`\n\n)(?:(?:(?:\||Members: ).*\n)+\n?)?", re.MULTILINE)
 # The commands whose members another page explains.
 EXPLAINED_IN = {"requests": "docs/testing/requests.md", "keys": "docs/chaos/hot_keys.md"}
 # Those, and the commands whose format is defined by AWS, by a .proto file or on the page about exploration.
@@ -119,7 +119,7 @@ DECLARED: dict[str, dict[str, Any]] = {
     "load run": {"": LoadResult},
     "load compare": {"": Comparison},
     "node list": {"": NodeList},
-    "partition split": {".parent": PartitionRange, ".child": PartitionRange},
+    "partition split": {".parent": Opaque, ".child": Opaque},
     "region list": {
         ".tables[].members": dict[str, str],
         ".tables[].pairs[].lag_ms": NUMBER,
@@ -272,8 +272,8 @@ def test_json_reference_has_every_command_with_a_json_option() -> None:
 def test_notes_of_the_json_reference_name_only_members_of_their_table() -> None:
     for section in PAGE.read_text(encoding="utf-8").split("\n## ")[1:]:
         heading, *lines = section.splitlines()
-        table = set(re.findall(r"\w+", " ".join(line for line in lines if line.startswith("|"))))
-        notes = " ".join(line for line in lines if not line.startswith("|"))
+        table = set(re.findall(r"\w+", " ".join(line for line in lines if line.startswith(("|", "Members: ")))))
+        notes = " ".join(line for line in lines if not line.startswith(("|", "Members: ")))
         assert not table or set(re.findall(r"(?<!\[)`(\w+)`", notes)) <= table, heading
 
 

@@ -188,12 +188,8 @@ def test_table_of_pairs_replaces_only_its_own_table_on_the_page() -> None:
     table = pairs_table(
         {pair("items", killed, cut): outcome(700, 1), pair("move", SLOW_DISK, killed): outcome(2400, 2)}
     )
-    assert table.splitlines()[2:] == [
-        "| `node-killed` | 0.7 / 1 | 2.4 / 2 |",
-        "| `link-cut` | 0.7 / 1 | – |",
-        "| `disk-slow` | – | 2.4 / 2 |",
-    ]
-    page = "| Fault | x |\n\n| One of two faults | old |\n| old |\n\ntext\n"
+    assert table.splitlines()[2:] == ["| Without a slow part | 0.7 / 1 |", "| With a slow part | 2.4 / 2 |"]
+    page = "| Fault | x |\n\n| Two faults | old |\n| old |\n\ntext\n"
     assert with_table(page, table) == f"| Fault | x |\n\n{table}\ntext\n"
 
 
