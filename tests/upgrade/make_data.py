@@ -94,7 +94,7 @@ def main(storage_format: int, commit: str) -> None:
         data, trizone = scratch / "data", partial(run_release, scratch)
         source = subprocess.check_output(["git", "archive", "--prefix=source/", commit], cwd=HERE.parents[1])
         subprocess.run(["tar", "-x", "-C", scratch], input=source, check=True)
-        clock = (HERE / "shifted_clock/sitecustomize.py").read_text()
+        clock = (HERE / "shifted_clock.py").read_text()
         # Early releases ask a name server for the name of each address that they listen on.
         (scratch / "source/sitecustomize.py").write_text(clock + "import socket\nsocket.getfqdn = str\n")
         trizone(*UP)

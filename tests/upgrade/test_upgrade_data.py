@@ -94,7 +94,8 @@ def test_data_of_an_earlier_version_gives_the_same_responses(
     if tables:
         archived = json.loads((data / "archived.json").read_text())
         monkeypatch.setenv("SHIFTED_CLOCK_S", str(archived["stopped_s"] + age_s - int(time.time())))
-        monkeypatch.setenv("PYTHONPATH", str(HERE / "shifted_clock"), prepend=os.pathsep)
+        (HERE / "shifted_clock.py").copy(tmp_path / "sitecustomize.py")
+        monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
     if storage_format >= ENCRYPTION_FORMAT:
         monkeypatch.setenv(root_key.VARIABLE, str((data / "root.key").move_into(tmp_path)))
 

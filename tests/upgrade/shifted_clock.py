@@ -1,4 +1,4 @@
-"""Shifts the wall clock (runtime/clock.py) of every process that has this directory on its PYTHONPATH."""
+"""Shifts the wall clock (runtime/clock.py) of every process that finds this file as its `sitecustomize.py`."""
 
 import os
 import time
