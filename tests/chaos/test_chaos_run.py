@@ -64,7 +64,6 @@ def run_scenario(tmp_path: Path, text: str, seed: int = 7, *, secure: bool = Fal
     return run.run(), directory
 
 
-@pytest.mark.fast
 def test_scenario_runs_on_a_new_cluster_and_saves_its_result(tmp_path: Path) -> None:
     found, directory = run_scenario(tmp_path, SCENARIO % UNREACHABLE_MS)
     assert found.passed, (found.broke, found.expectations, found.verdicts, found.events)

@@ -24,7 +24,7 @@ from testbed.harness.cluster import LocalCluster
 from testbed.harness.settings import settings_text
 from testbed.harness.waiting import wait_until
 
-pytestmark = [pytest.mark.cluster, pytest.mark.fast, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180), pytest.mark.rotating("cli", "local")]
 
 NAMES = ("n1", "n2", "n3", "r1")
 ITEM = {"id": {"S": "kept"}}
@@ -150,6 +150,7 @@ def test_other_program_on_a_port_is_reported_but_a_node_started_by_hand_is_not(o
             process.kill()
 
 
+@pytest.mark.fast
 def test_check_never_listens_on_a_port_that_a_starting_process_needs(tmp_path, monkeypatch):
     config, listeners = tmp_path / "cluster.yaml", []
     config.write_text(settings_text(nodes=3, routers=1, overrides={}, data_folders={}))
@@ -159,6 +160,7 @@ def test_check_never_listens_on_a_port_that_a_starting_process_needs(tmp_path, m
     assert listeners == []
 
 
+@pytest.mark.fast
 def test_copy_of_a_joined_nodes_directory_does_not_remove_the_running_node(tmp_path):
     record = {"id": "n4", "az": "az-a", "host": "127.0.0.1", "port": 1, "cluster_id": str(tmp_path), "stage": "member"}
     for name in ("joined", "copy"):

@@ -15,7 +15,7 @@ from testbed.harness.cluster import LocalCluster
 from testbed.harness.settings import HOST
 from testbed.harness.waiting import wait_until
 
-pytestmark = [pytest.mark.cluster, pytest.mark.fast, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120), pytest.mark.rotating("cli/inspection", "node/storage")]
 
 
 def test_comparison_under_load_names_the_replica_whose_item_was_changed(

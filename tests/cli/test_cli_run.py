@@ -81,7 +81,6 @@ def listen(sandbox, *options, **popen):
     return sandbox.start("run", *options, "--", sys.executable, "-S", "-c", LISTENER, **popen)
 
 
-@pytest.mark.fast
 def test_run_provides_a_cluster_and_forwards_signals_and_the_exit_status(sandbox):
     with listen(sandbox) as run:
         environment = json.loads(run.stdout.readline())

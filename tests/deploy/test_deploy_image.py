@@ -25,6 +25,8 @@ def output(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path / "output"
 
 
+@pytest.mark.slow
+@pytest.mark.rotating("deploy", "pyproject.toml", "scripts/wheel_hook.py")
 @pytest.mark.integration
 def test_server_wheel_does_not_include_the_offline_dependency_wheels(tmp_path: Path) -> None:
     # Like the image's build context, this copy has no .gitignore that would hide files from hatchling.

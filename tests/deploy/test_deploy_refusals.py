@@ -81,6 +81,8 @@ def test_make_test_compose_reports_missing_docker_and_exits_with_status_3(tmp_pa
     assert not (tmp_path / "cache").exists(), "nothing should have been started"
 
 
+@pytest.mark.slow
+@pytest.mark.rotating("Makefile", "deploy", "scripts/compose")
 def test_make_up_compose_without_docker_suggests_make_up(tmp_path: Path) -> None:
     (tmp_path / "empty").mkdir()
     done = run_module(tmp_path, str(tmp_path / "empty"), "scripts.compose.up")
@@ -102,6 +104,8 @@ def test_unavailable_balancer_and_monitoring_images_are_skipped_with_the_reason(
     assert "debootstrap" in found.missing["balancer"]
 
 
+@pytest.mark.slow
+@pytest.mark.rotating("Makefile", "deploy", "scripts/compose")
 @pytest.mark.parametrize(("variable", "pulls"), [({}, 0), ({"TRIZONE_PULL": "1"}, 1)], ids=["by default", "on request"])
 def test_container_tests_pull_images_only_if_pulling_is_enabled(
     tmp_path: Path, variable: dict[str, str], pulls: int

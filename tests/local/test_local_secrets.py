@@ -101,6 +101,7 @@ def test_new_secure_cluster_has_no_secret_in_its_data_directory(data: Path, opti
     assert (prepare(data), secrets_of(data), leaks(data, secrets)) == ("", secrets, [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [{}, {"regions": REGIONS}], ids=["plain", "regions"])
 def test_existing_secrets_move_out_unchanged_at_the_next_start(data: Path, options: dict[str, object]) -> None:
     prepare_as_the_previous_release(data, **options)
@@ -135,6 +136,7 @@ def test_move_that_is_interrupted_at_any_write_is_completed_by_the_next_start(tm
     assert writes > 20
 
 
+@pytest.mark.slow
 def test_rolling_upgrade_keeps_old_paths_until_all_regions_have_restarted_and_tokens_until_finish(data: Path) -> None:
     prepare_as_the_previous_release(data, regions=REGIONS)
     root, secrets, files = ClusterFolder(data), secrets_of(data), contents(data / "security")
@@ -151,6 +153,7 @@ def test_rolling_upgrade_keeps_old_paths_until_all_regions_have_restarted_and_to
     assert (secrets_of(data), leaks(data, secrets)) == (secrets, [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_original_in_place", [True, False])
 def test_copy_gets_its_own_credentials_and_leaves_the_originals_alone(data: Path, is_original_in_place: bool) -> None:
     prepare(data, SETTINGS, secure=True)
@@ -168,6 +171,7 @@ def test_copy_gets_its_own_credentials_and_leaves_the_originals_alone(data: Path
     assert files[data.with_name("data.secrets") / "certificates/ca.pem"] not in b"".join(contents(copy).values())
 
 
+@pytest.mark.slow
 def test_copy_from_the_previous_release_does_not_rotate_the_keys_of_its_original(data: Path) -> None:
     prepare_as_the_previous_release(data)
     (data / "lock").touch()
@@ -177,6 +181,7 @@ def test_copy_from_the_previous_release_does_not_rotate_the_keys_of_its_original
     assert (contents(data), leaks(copy, secrets_of(copy))) == (files, [])
 
 
+@pytest.mark.slow
 def test_renamed_directory_keeps_its_secrets_even_if_a_new_cluster_has_taken_its_place(data: Path) -> None:
     prepare(data, SETTINGS, secure=True)
     secrets, renamed = secrets_of(data), data.rename(data.with_name("renamed"))
@@ -186,6 +191,7 @@ def test_renamed_directory_keeps_its_secrets_even_if_a_new_cluster_has_taken_its
     assert secrets_of(data) & secrets == {"secret-of-kinesis", "secret-of-f"}
 
 
+@pytest.mark.slow
 def test_renamed_directory_leaves_the_secrets_to_the_copy_that_was_restored_in_its_place(data: Path) -> None:
     prepare(data, SETTINGS, secure=True)
     secrets, backup = secrets_of(data), shutil.copytree(data, data.with_name("backup"))
@@ -195,6 +201,7 @@ def test_renamed_directory_leaves_the_secrets_to_the_copy_that_was_restored_in_i
     assert secrets_of(data) == secrets
 
 
+@pytest.mark.slow
 def test_cluster_that_has_lost_its_record_keeps_the_secrets_that_its_settings_name(data: Path) -> None:
     prepare(data, SETTINGS, secure=True, regions=REGIONS)
     secrets = secrets_of(data)
@@ -203,6 +210,7 @@ def test_cluster_that_has_lost_its_record_keeps_the_secrets_that_its_settings_na
     assert (prepare(data), secrets_of(data), leaks(data, secrets)) == ("", secrets, [])
 
 
+@pytest.mark.slow
 def test_directory_that_is_moved_together_with_its_secrets_keeps_them(tmp_path: Path) -> None:
     (tmp_path / "old").mkdir()
     prepare(tmp_path / "old/data", SETTINGS, secure=True, regions=REGIONS)
@@ -212,6 +220,7 @@ def test_directory_that_is_moved_together_with_its_secrets_keeps_them(tmp_path: 
     assert (prepare(tmp_path / "new/data"), secrets_of(tmp_path / "new/data")) == ("", secrets)
 
 
+@pytest.mark.slow
 def test_cluster_whose_secrets_are_lost_starts_with_new_ones_and_says_so(data: Path) -> None:
     prepare(data, SETTINGS, secure=True, regions=REGIONS)
     first = ClusterFolder(data).first_cluster()
@@ -232,6 +241,7 @@ def test_secrets_of_a_mount_point_are_beside_the_root_key(data: Path, monkeypatc
     assert Path(ClusterFolder(data).settings().security.access_file).is_relative_to(data.with_name("keys"))
 
 
+@pytest.mark.slow
 def test_access_file_that_reappears_at_its_old_path_is_kept_but_replaces_nothing(data: Path) -> None:
     prepare(data, SETTINGS, secure=True)
     secrets = secrets_of(data)
@@ -241,6 +251,7 @@ def test_access_file_that_reappears_at_its_old_path_is_kept_but_replaces_nothing
     assert [path.read_text() for path in data.parent.glob("data.secrets/access.yaml.*")] == ["users: {}"]
 
 
+@pytest.mark.slow
 def test_security_directory_that_the_user_has_linked_elsewhere_is_left_alone(data: Path) -> None:
     prepare_as_the_previous_release(data)
     elsewhere = (data / "security").rename(data.with_name("elsewhere"))

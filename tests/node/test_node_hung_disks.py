@@ -20,7 +20,7 @@ from simulation.scripted.quiet import QuietCluster
 from wire import data_pb2
 from wire.data_pb2 import GET_EVENTUAL, GET_STRONG, OK, OVERLOADED, UNAVAILABLE
 
-pytestmark = pytest.mark.unit
+pytestmark = [pytest.mark.simulation, pytest.mark.fast]
 
 STEP_S = 0.2
 DETECTED_S = 1.2
@@ -86,6 +86,7 @@ def term_of(cluster):
     return max(cluster.process(node_id).host.group(1).term for node_id in cluster.machines)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("hang", "kind"), [(hang_reads, "read"), (hang_syncs, "sync")])
 def test_leader_with_a_hung_disk_is_replaced_in_a_single_election(hang, kind):
     disks = with_preferred_leader()
@@ -107,6 +108,7 @@ def test_preferred_leader_regains_leadership_once_its_hung_disk_reads_resume():
     assert (disks.cluster.leader(1), disks.leader.host.disk_health.hung_operation) == (disks.leader, None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_optional", [True, False])
 def test_follower_that_reads_nothing_notices_its_hung_disk_before_it_is_asked_to_lead(is_optional):
     disks = SlowDisks(read_s=0.001)
@@ -136,6 +138,7 @@ def test_one_hung_read_on_an_idle_node_is_detected():
     assert not disks.leader.host.led_groups()
 
 
+@pytest.mark.slow
 def test_leader_with_a_slow_disk_keeps_serving_if_its_followers_cannot_reach_each_other():
     disks = with_preferred_leader()
     cluster, term = disks.cluster, term_of(disks.cluster)
@@ -148,6 +151,7 @@ def test_leader_with_a_slow_disk_keeps_serving_if_its_followers_cannot_reach_eac
     assert term_of(cluster) == term
 
 
+@pytest.mark.slow
 def test_slow_leader_hands_over_and_takes_the_leadership_back_once_its_idle_disk_has_recovered():
     disks = with_preferred_leader()
     cluster, slow, term = disks.cluster, disks.leader, term_of(disks.cluster)
@@ -160,6 +164,7 @@ def test_slow_leader_hands_over_and_takes_the_leadership_back_once_its_idle_disk
     assert all(machine.process.host.quiescence.is_on for machine in cluster.machines.values())
 
 
+@pytest.mark.slow
 def test_leadership_stays_put_once_saturated_links_have_followed_it():
     disks = with_preferred_leader()
     cluster, term = disks.cluster, term_of(disks.cluster)
@@ -174,6 +179,7 @@ def test_leadership_stays_put_once_saturated_links_have_followed_it():
     assert term < term_of(cluster) <= term + 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("delay_s", "size"), [(0.4, 10_000), (1.2, 300_000)], ids=["small backlog", "requests fail"])
 def test_second_slow_leader_in_a_row_hands_over_although_it_has_a_backlog(delay_s, size):
     disks = SlowDisks(read_s=0.001, election_timeout_min_s=0.4, election_timeout_max_s=0.8)
@@ -204,6 +210,7 @@ def test_load_explains_slowness_only_if_another_leader_was_slow_before_the_takeo
     assert detector.is_the_cause == is_load
 
 
+@pytest.mark.slow
 def test_slow_leader_does_not_hand_over_to_a_majority_with_a_replica_that_is_being_rebuilt():
     # With one item in each chunk, the snapshot takes several seconds.
     disks = SlowDisks(read_s=0.001, log_entries_kept=4, snapshot_chunk_bytes=1, snapshot_window_chunks=1)
@@ -250,6 +257,7 @@ def test_slow_leader_hands_over_although_its_backlog_fills_several_windows():
     assert not slow.host.group(1).is_leader
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("position", [0, 1])
 def test_slow_leader_hands_over_to_the_follower_without_a_backlog(position):
     cluster, slow = with_slow_leader(0.05, replication=ReplicationSettings(append_bytes_max=1, append_window_entries=4))
@@ -263,6 +271,7 @@ def test_slow_leader_hands_over_to_the_follower_without_a_backlog(position):
     assert cluster.leader(1).node_id == peers[1 - position]
 
 
+@pytest.mark.slow
 def test_hand_over_pauses_for_as_long_as_the_backlog_shrinks():
     cluster, slow = with_slow_leader(0.35, replication=ReplicationSettings(append_bytes_max=1, append_window_entries=2))
     router, was_paused = cluster.fake_router(slow), False
@@ -361,6 +370,7 @@ def test_slow_leader_hands_over_as_soon_as_a_report_shows_its_slow_link():
     assert not slow.host.group(1).is_leader
 
 
+@pytest.mark.slow
 def test_slow_leader_hands_over_although_hundreds_of_entries_are_in_flight():
     cluster, slow = with_slow_leader(0.3, proposals_in_flight_max=1000)
     router = cluster.fake_router(slow)
@@ -391,6 +401,7 @@ def test_one_slow_sync_causes_no_hand_over():
     assert term_of(disks.cluster) == term
 
 
+@pytest.mark.slow
 def test_disk_that_is_slow_half_of_the_time_does_not_make_the_leadership_flap():
     disks = with_preferred_leader()
     term = term_of(disks.cluster)
@@ -583,6 +594,7 @@ def test_new_leader_with_a_hung_disk_applies_entries_once_the_disk_recovers():
     assert disks.cluster.settle(1) is follower
 
 
+@pytest.mark.slow
 def test_follower_with_many_unapplied_entries_refuses_a_leadership_transfer():
     disks, follower = with_backlog(entries=300)
     disks.leader.host.start_transfer(1, follower.node_id)

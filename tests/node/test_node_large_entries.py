@@ -25,7 +25,7 @@ from simulation.scripted.quiet import FakeRouter, QuietCluster
 from topology.catalog.tables import definition_of
 from wire import catalog_pb2, data_pb2, log_pb2
 
-pytestmark = pytest.mark.unit
+pytestmark = [pytest.mark.simulation, pytest.mark.fast]
 
 BY_VALUE_ID = INITIAL_INDEXES[-1].index_id
 OK = data_pb2.OK
@@ -58,6 +58,7 @@ def indexes_by_value(count: int) -> list[catalog_pb2.Index]:
     ]
 
 
+@pytest.mark.slow
 def test_large_writes_wait_while_uncommitted_log_bytes_are_at_the_limit(
     cluster: QuietCluster, fake_router: FakeRouter
 ) -> None:
@@ -131,6 +132,7 @@ def test_writes_are_refused_while_pending_gsi_updates_are_at_the_size_limit(
     assert fake_router.statuses[retry] == OK
 
 
+@pytest.mark.slow
 def test_large_writes_are_rejected_while_the_index_backlog_is_large(
     cluster: QuietCluster, fake_router: FakeRouter
 ) -> None:

@@ -34,7 +34,7 @@ from topology.catalog.state_machine import CatalogState
 from topology.placement.splits import child_at, middle_of
 from wire import catalog_pb2, data_pb2, log_pb2
 
-pytestmark = pytest.mark.unit
+pytestmark = pytest.mark.simulation
 
 MOVED = ("n1", "n2", "n4")
 RECORDING = 9
@@ -89,12 +89,14 @@ def repeat_split(cluster):
     cluster.until(has_split, "the parent has split again")
 
 
+@pytest.mark.fast
 def test_moved_partition_recovers_after_all_three_replicas_lose_data(cluster):
     move(cluster)
     restart_with(cluster, disks_with_lost_tail(cluster, "n1", "n2") | lost_disk("n4"))
     assert cluster.read(LOW) == "low"
 
 
+@pytest.mark.fast
 @pytest.mark.parametrize("is_tail_lost_too", [True, False])
 def test_acknowledged_write_survives_when_a_moved_replica_reverts_to_an_old_disk(cluster, is_tail_lost_too):
     before = disks_with_lost_tail(cluster, "n4")
@@ -263,6 +265,7 @@ def test_membership_version_keeps_increasing_after_recovery_from_data_loss(clust
     assert cluster.leader().group(GROUP).membership.index > lost_generation > INDEXES_SKIPPED
 
 
+@pytest.mark.fast
 def test_majority_of_an_outdated_membership_cannot_elect_a_leader(cluster):
     """n2 and the removed n4 are a majority of the catalog's voters, and both lack a committed write."""
     move(cluster)

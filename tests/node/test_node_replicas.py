@@ -15,7 +15,7 @@ from replication.messages import Kind, Message
 from replication.ports import Family
 from wire import catalog_pb2, data_pb2
 
-pytestmark = pytest.mark.unit
+pytestmark = [pytest.mark.simulation, pytest.mark.fast]
 
 OK, UNAVAILABLE, WRONG_PARTITION = data_pb2.OK, data_pb2.UNAVAILABLE, data_pb2.WRONG_PARTITION
 
@@ -63,6 +63,7 @@ def test_a_move_copies_the_data_and_deletes_the_old_replica(cluster: MovingClust
     assert [cluster.read(f"k{number}") for number in (0, 30, 59)] == ["v0", "v30", "v59"]
 
 
+@pytest.mark.slow
 def test_leader_hands_over_leadership_when_its_replica_is_moved_away(cluster: MovingCluster) -> None:
     cluster.transfer_leadership("n3")
     fill(cluster)
@@ -71,6 +72,7 @@ def test_leader_hands_over_leadership_when_its_replica_is_moved_away(cluster: Mo
     assert cluster.read("k59") == "v59"
 
 
+@pytest.mark.slow
 def test_departing_leader_hands_over_to_a_node_that_routers_can_reach(cluster: MovingCluster) -> None:
     cluster.transfer_leadership("n3")
     cluster.without_routers = {"n1", "n2", "n4"}
@@ -82,6 +84,7 @@ def test_departing_leader_hands_over_to_a_node_that_routers_can_reach(cluster: M
     assert cluster.leader() is cluster.host("n2")
 
 
+@pytest.mark.slow
 def test_moved_replica_stays_on_the_new_node_after_nodes_restart(cluster: MovingCluster) -> None:
     fill(cluster)
     cluster.move("n1", "n2", "n4")
@@ -95,6 +98,7 @@ def test_moved_replica_stays_on_the_new_node_after_nodes_restart(cluster: Moving
     assert cluster.read("k59") == "v59"
 
 
+@pytest.mark.slow
 def test_raft_term_does_not_decrease_when_a_replica_moves_away_and_back(cluster: MovingCluster) -> None:
     fill(cluster)
     cluster.move("n1", "n2", "n4")
@@ -110,6 +114,7 @@ def test_raft_term_does_not_decrease_when_a_replica_moves_away_and_back(cluster:
     assert cluster.read("k59") == "v59"
 
 
+@pytest.mark.slow
 def test_a_new_replica_serves_no_eventual_read_until_it_has_caught_up(cluster: MovingCluster) -> None:
     fill(cluster)
     assert send(cluster, "n4", data_pb2.GET_EVENTUAL).status == WRONG_PARTITION
@@ -126,6 +131,7 @@ def test_a_new_replica_serves_no_eventual_read_until_it_has_caught_up(cluster: M
     assert send(cluster, "n3", data_pb2.GET_EVENTUAL).status == WRONG_PARTITION
 
 
+@pytest.mark.slow
 def test_a_leaving_replica_rejects_its_pending_requests_and_notifies_routers(cluster: MovingCluster) -> None:
     fill(cluster)
     cluster.transfer_leadership("n1")
@@ -174,6 +180,7 @@ def test_replica_recreated_by_a_delayed_raft_message_is_deleted_again(cluster: M
     assert GROUP in retired_groups(cluster.machines["n4"].store)
 
 
+@pytest.mark.slow
 def test_a_late_message_does_not_reopen_a_removed_replica(cluster: MovingCluster) -> None:
     fill(cluster)
     cluster.move("n1", "n2", "n4")
@@ -183,6 +190,7 @@ def test_a_late_message_does_not_reopen_a_removed_replica(cluster: MovingCluster
     assert GROUP not in cluster.host("n3").replicas
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("promoted", [False, True], ids=["a learner", "a fourth voter"])
 def test_new_replica_is_deleted_when_its_partition_move_is_cancelled(cluster: MovingCluster, promoted: bool) -> None:
     fill(cluster)
@@ -209,6 +217,7 @@ def test_a_node_that_missed_a_move_deletes_its_replica_when_it_reconnects(cluste
     assert replica_keys_in(cluster.machines["n3"].store) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kept", [0, 1], ids=["lost", "written"])
 def test_a_crash_during_deletion_leaves_either_the_intact_replica_or_its_tombstone(
     cluster: MovingCluster, kept: int
@@ -337,6 +346,7 @@ def test_no_acknowledged_write_is_lost_when_nodes_crash_during_moves(seed: int) 
         assert int(cluster.read(key)) >= int(value), key
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("is_repair", "bytes_per_s"), [(False, 2000), (True, 8000)])
 def test_new_replica_is_copied_faster_while_a_voter_is_down(is_repair: bool, bytes_per_s: int) -> None:
     cluster = MovingCluster(replication=replace(SHORT_LOG, learner_bytes_per_s=2000, repair_bytes_per_s=8000))

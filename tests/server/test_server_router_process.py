@@ -232,6 +232,7 @@ def test_worker_process_starts_with_the_config_file_of_the_router(tmp_path: Path
     assert result.returncode == 0, result.stderr.decode()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("mistake", "text"),
     [

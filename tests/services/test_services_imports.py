@@ -110,7 +110,6 @@ def user(make_cluster: Callable[..., LocalCluster]) -> User:
     return User(make_cluster(routers=1, overrides={"partitions": {"count": 2}}))
 
 
-@pytest.mark.fast
 def test_csv_import_skips_and_reports_an_invalid_row(user: User) -> None:
     text = 'Stock\r\n\r\npk;n;v\r\na;1;old\r\nb;1,5;\r\n;;\r\na;2;"zwölf\r\nZeilen"\r\n'
     user.files.put("sheet/1.csv", zstd.compress(text.encode("utf-16")))

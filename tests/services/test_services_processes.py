@@ -60,6 +60,8 @@ def call_once(directory, target="f.py:handler", event="", **settings):
     return uvloop.run(run())
 
 
+@pytest.mark.slow
+@pytest.mark.rotating("services/triggers")
 @pytest.mark.parametrize(
     ("code", "reason"),
     [
@@ -70,7 +72,7 @@ def call_once(directory, target="f.py:handler", event="", **settings):
         ("input()", "EOFError"),
         ("object()", "cannot be written as JSON"),
         ("'x' * 7_000_000", "longer than"),
-        pytest.param("any(print('+1') for _ in iter(int, 1))", "timed out after 2 s", marks=pytest.mark.slow),
+        ("any(print('+1') for _ in iter(int, 1))", "timed out after 2 s"),
     ],
 )
 def test_failed_lambda_invocation_reports_the_cause_and_the_next_invocation_succeeds(
@@ -86,6 +88,8 @@ def test_failed_lambda_invocation_reports_the_cause_and_the_next_invocation_succ
     uvloop.run(run())
 
 
+@pytest.mark.slow
+@pytest.mark.rotating("services/triggers")
 def test_function_process_is_reused_until_a_source_file_changes(tmp_path: Path) -> None:
     async def run() -> None:
         async with pool_of(tmp_path) as pool:
@@ -218,6 +222,8 @@ def test_boto3_is_a_required_dependency_of_the_project() -> None:
     assert "boto3" in [Requirement(line).name for line in project["dependencies"]]
 
 
+@pytest.mark.slow
+@pytest.mark.rotating("services/triggers")
 def test_lambda_processes_start_on_demand_and_exit_when_idle(tmp_path) -> None:
     write(tmp_path, {"f.py": EVAL})
     limit, clock, before = ProcessLimit(2), ManualClock(), set(psutil.Process().children())

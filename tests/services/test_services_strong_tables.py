@@ -78,7 +78,6 @@ def dbs(cluster: LocalCluster) -> list[Any]:
     return clients
 
 
-@pytest.mark.fast
 def test_every_kind_of_strong_read_sees_a_write_from_another_region(dbs: list[Any]) -> None:
     consistent = {"ConsistentRead": True}
     by_key = {"TableName": TABLE, "ExpressionAttributeValues": {":k": {"S": "read"}}, **consistent}

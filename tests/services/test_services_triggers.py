@@ -305,7 +305,6 @@ def test_parallelization_factor_keeps_per_item_order_across_shard_rollovers(user
     assert sorted(seen, key=lambda number: number % 12) == sorted(range(96), key=lambda number: number % 12)
 
 
-@pytest.mark.fast
 def test_example_trigger_computes_correct_totals_despite_duplicate_deliveries(user: User) -> None:
     make_table(user.db, "Totals")
     for order, customer, amount in ("1a5", "2a7", "3b1", "1a6", "2b7"):

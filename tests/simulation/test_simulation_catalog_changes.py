@@ -15,7 +15,7 @@ from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2 as pb
 from wire.levels import FLOOR
 
-pytestmark = [pytest.mark.simulation, pytest.mark.fast]
+pytestmark = pytest.mark.simulation
 
 STREAM = {"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"}
 
@@ -71,6 +71,7 @@ def test_a_router_and_nodes_that_were_away_catch_up(cluster):
     assert [one.status for one in router(cluster, "r1").copy.streams.values()] == ["DISABLED", "ENABLED"]
 
 
+@pytest.mark.fast
 def test_a_router_with_a_lost_change_asks_for_the_whole_catalog(cluster):
     core = router(cluster, "r1")
     core.dispatcher.catalog_received(with_lost_table(core.copy.records))
@@ -99,6 +100,7 @@ def test_a_node_with_a_lost_change_asks_for_the_whole_catalog(cluster):
     assert router(cluster, "r1").copy.tables.names(REGION) == ["Old"]
 
 
+@pytest.mark.fast
 def test_a_table_is_stored_apart_from_the_others_and_survives_a_restart(cluster):
     create(cluster, "Gone")
     cluster.request("DeleteTable", TableName="Gone")

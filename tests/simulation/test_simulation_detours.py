@@ -14,7 +14,7 @@ from topology.placement.nodes import held_by
 from topology.settings.cluster import MembershipSettings
 from wire import catalog_pb2
 
-pytestmark = [pytest.mark.simulation, pytest.mark.fast]
+pytestmark = pytest.mark.simulation
 
 INDEX = GlobalIndex("by-v", "v")
 REPLACE_AFTER_S = 4
@@ -71,6 +71,7 @@ def test_abandoned_transaction_is_unlocked_despite_a_network_partition(start):
         assert cluster.request("GetItem", TableName="Notes", Key=item, ConsistentRead=True)["Item"] == item
 
 
+@pytest.mark.fast
 @pytest.mark.parametrize("pair", [("r2", "n1"), ("n1", "r2")], ids=["requests lost", "responses lost"])
 def test_writes_apply_exactly_once_when_rerouted_around_a_broken_link(start, pair):
     cluster = start()
@@ -90,6 +91,7 @@ def test_writes_apply_exactly_once_when_rerouted_around_a_broken_link(start, pai
     assert cluster.leaders()[1] == "n1"
 
 
+@pytest.mark.fast
 def test_router_picks_another_relay_node_when_the_current_one_dies(start):
     cluster = start(machines=5)
     leader, key = cluster.leaders()[1], cluster.key_in(1)

@@ -45,6 +45,7 @@ def test_backfills_and_transactions_complete_under_a_single_fault(sample: Case) 
     assert (outcome.violation, outcome.situations) == ("", [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "sample",
     [
@@ -52,12 +53,12 @@ def test_backfills_and_transactions_complete_under_a_single_fault(sample: Case) 
         case("items", "az-slow", "n1", "r1", delay_ms=1200),
         case("transactions", "node-slow", "n1", delay_ms=450),
         case("items", "router-link-slow", "r1", "n2", delay_ms=50),
-        pytest.param(case("items", "link-slow", "n1", "n2", delay_ms=50), marks=pytest.mark.slow),
-        pytest.param(case("items", "node-slow", "n2", delay_ms=5000), marks=pytest.mark.slow),
+        case("items", "link-slow", "n1", "n2", delay_ms=50),
+        case("items", "node-slow", "n2", delay_ms=5000),
         # Two clients enable recovery at once after the catalog's failover.
-        pytest.param(case("backups", "az-slow", "n3", delay_ms=5000), marks=pytest.mark.slow),
-        pytest.param(case("vector-index", "az-slow", "n1", "r1", start=73, delay_ms=5000), marks=pytest.mark.slow),
-        pytest.param(case(DAX, "link-cut", "d1", "d2"), marks=pytest.mark.slow),
+        case("backups", "az-slow", "n3", delay_ms=5000),
+        case("vector-index", "az-slow", "n1", "r1", start=73, delay_ms=5000),
+        case(DAX, "link-cut", "d1", "d2"),
     ],
     ids=name_of,
 )
@@ -68,6 +69,7 @@ def test_requests_are_fast_again_and_status_names_the_slow_part(sample: Case) ->
 SLOW_DISK = Fault("disk-slow", ("n1",), delay_ms=1200)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("sample", "terms"),
     [
@@ -75,12 +77,11 @@ SLOW_DISK = Fault("disk-slow", ("n1",), delay_ms=1200)
         (pair("items", SLOW_DISK, Fault("disk-slow", ("n2",), delay_ms=1200)), 0),
         (pair("items", Fault("node-killed", ("n3",)), SLOW_DISK), 1),
         (pair("items", Fault("node-slow", ("n3",), delay_ms=450), Fault("node-paused", ("n1",))), 2),
-        pytest.param(
+        (
             pair(
                 "items", Fault("link-slow", ("n1", "n2"), delay_ms=1200), Fault("node-isolated", ("n3",)), apart_s=4.0
             ),
             2,
-            marks=pytest.mark.slow,
         ),
     ],
     ids=lambda value: name_of(value) if isinstance(value, Case) else "",
@@ -115,6 +116,7 @@ def test_node_that_has_restarted_with_a_hung_disk_does_not_count_as_fast() -> No
     assert run_case(pair("items", *faults, apart_s=4.0)).violation == ""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sample", pair_cases(1)[7::220], ids=name_of)
 def test_sample_of_the_pairs_stops_no_partition_and_no_job(sample: Case) -> None:
     assert run_case(sample).violation == ""

@@ -17,7 +17,7 @@ from simulation.faults.injector import Faults
 from topology.base.ring import HASH_BYTES
 from topology.status.lost_writes import recovery_problems
 
-pytestmark = [pytest.mark.simulation, pytest.mark.fast]
+pytestmark = pytest.mark.simulation
 
 TABLE = "things"
 NODES = ("n1", "n2", "n3")
@@ -83,6 +83,7 @@ def wall_ms(cluster: ScriptedCluster) -> int:
 
 
 # ---------------------------------------------------------------------------------------------- durability: os
+@pytest.mark.fast
 def test_new_boot_id_starts_a_recovery_that_keeps_what_any_disk_has(start_cluster):
     cluster, moment = start_with_early_write(start_cluster, is_durable=False)
     put(cluster, "on one disk")
@@ -113,6 +114,7 @@ def test_restart_that_can_have_lost_nothing_starts_no_recovery(start_cluster, en
     assert missing_since_ms(cluster) == 0
 
 
+@pytest.mark.fast
 def test_recovery_that_waits_for_a_node_is_reported_with_the_way_out(start_cluster):
     cluster, moment = start_with_early_write(start_cluster, is_durable=False)
     cut_power(cluster, n1=moment)

@@ -258,7 +258,6 @@ def test_leadership_transfer_succeeds_during_a_replica_move(start: StartCluster)
     assert (target.is_leader, target.term) == (True, term + 1)
 
 
-@pytest.mark.fast
 def test_leadership_transfer_to_a_slow_follower_succeeds_with_only_a_brief_write_pause(start: StartCluster) -> None:
     slow = ReplicationSettings(election_timeout_min_s=1.5, election_timeout_max_s=3.0)
     cluster = start(machines=3, partitions=1, replication=slow)
@@ -323,7 +322,6 @@ def start_with_lagging_follower(start: StartCluster) -> tuple[ScriptedCluster, s
     return cluster, leader, behind, other
 
 
-@pytest.mark.fast
 @pytest.mark.parametrize("is_last", [False, True], ids=["first chunk", "last chunk"])
 def test_snapshot_transfer_continues_after_a_lost_acknowledgement(start: StartCluster, is_last: bool) -> None:
     cluster, leader, behind, other = start_with_lagging_follower(start)
@@ -341,7 +339,6 @@ def test_snapshot_transfer_continues_after_a_lost_acknowledgement(start: StartCl
     assert longest_outage_s(cluster, PARENT, seconds=1.5) < 1.0
 
 
-@pytest.mark.fast
 def test_snapshot_transfer_restarts_as_soon_as_the_follower_has_disk_space(start: StartCluster) -> None:
     cluster, leader, behind, _ = start_with_lagging_follower(start)
     machine = cluster.machines[behind]
@@ -440,7 +437,6 @@ def test_replica_that_missed_two_splits_catches_up_on_the_newest_partition(start
     assert not cluster.leftover_data()
 
 
-@pytest.mark.fast
 @pytest.mark.parametrize("has_entry", [False, True])
 def test_lagging_replica_splits_locally_if_its_log_contains_the_split(start: StartCluster, has_entry: bool) -> None:
     """An empty replica would make the voter drop its rows, which may be one of only two copies."""
@@ -452,7 +448,6 @@ def test_lagging_replica_splits_locally_if_its_log_contains_the_split(start: Sta
     assert replicas[CHILD].state.lineage.is_shared == has_entry
 
 
-@pytest.mark.fast
 def test_replica_wiped_before_a_split_still_joins_the_child_partition(start: StartCluster) -> None:
     cluster = miss_split(start)
     # A node that loses its disk marks every group that may ever exist, and only the existing ones are rebuilt.
@@ -504,7 +499,6 @@ def test_liveness_check_fails_if_a_raft_group_holds_too_many_elections(start: St
         check_service(cluster, [], serve_and_transfer, steady_s=1.0)
 
 
-@pytest.mark.fast
 def test_liveness_check_fails_if_leadership_keeps_changing(start: StartCluster) -> None:
     cluster, leaders = start(machines=3, partitions=1), []
 
@@ -536,7 +530,6 @@ def test_liveness_check_allows_two_terms_for_each_distinct_cancelled_move(steps,
     assert budget.new_terms_max() == new_terms_max
 
 
-@pytest.mark.fast
 @pytest.mark.parametrize(("is_slow", "is_cut"), [(True, True), (True, False), (False, True)])
 def test_liveness_check_allows_a_longer_pause_in_a_move_only_with_two_faults(start, is_slow, is_cut):
     cluster, bounds = start(machines=5, partitions=3), []
@@ -550,7 +543,6 @@ def test_liveness_check_allows_a_longer_pause_in_a_move_only_with_two_faults(sta
     cluster.request("PutItem", TableName="Notes", Item=cluster.key_in(partition))
 
 
-@pytest.mark.fast
 def test_a_move_is_hit_twice_only_by_a_slow_disk_and_a_cut_link_to_another_zone(start):
     cluster = start(machines=5, partitions=3)
     _, old, new = move_the_leader(cluster)

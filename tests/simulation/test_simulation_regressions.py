@@ -68,6 +68,7 @@ def test_clock_far_ahead_of_wall_time_is_rounded_up_to_a_whole_second() -> None:
     assert reachable_time(90_466 << 16, wall_ms=5000) >> 16 == 91_000
 
 
+@pytest.mark.slow
 def test_point_in_time_restore_finishes_even_after_the_clocks_are_set_back(start_cluster: StartCluster) -> None:
     """The earliest time is rounded up to a whole second, which the hybrid clocks would reach only in an hour."""
     cluster = start_cluster(loads=(Load.BACKUPS,))
@@ -94,6 +95,7 @@ def test_point_in_time_restore_finishes_even_after_the_clocks_are_set_back(start
     assert cluster.request("Scan", TableName="Restored", ConsistentRead=True)["Items"] == [ITEM]
 
 
+@pytest.mark.slow
 def test_backup_completes_if_the_router_crashes_partway_through_create_backup(start_cluster: StartCluster) -> None:
     """The router dies after it has changed the catalog, and before it has written to the table of jobs."""
     cluster = start_cluster(loads=(Load.BACKUPS,))
@@ -116,6 +118,7 @@ def test_backup_completes_if_the_router_crashes_partway_through_create_backup(st
     cluster.poll_until(lambda: status() == "AVAILABLE")
 
 
+@pytest.mark.slow
 def test_a_retried_backup_job_does_not_overwrite_its_manifest(start_cluster: StartCluster) -> None:
     """The manifest may have been encrypted since, and the job knows only the version in plaintext."""
     cluster = start_cluster(loads=(Load.BACKUPS,))
@@ -171,6 +174,7 @@ def restart_workers(cluster: ScriptedCluster, kinds: dict[str, Any]) -> None:
         cluster.workers._kill(router_id)
 
 
+@pytest.mark.slow
 def test_retried_backup_job_does_not_resurrect_a_deleted_backup(
     start_cluster: StartCluster,
 ) -> None:
@@ -197,6 +201,7 @@ def test_retried_backup_job_does_not_resurrect_a_deleted_backup(
     assert listed_backups(cluster) == []
 
 
+@pytest.mark.slow
 def test_deleted_backup_does_not_reappear_when_a_paused_worker_resumes(start_cluster: StartCluster) -> None:
     cluster = start_cluster(loads=(Load.BACKUPS,))
     delete_recorded_table(cluster)
@@ -311,6 +316,7 @@ def test_restore_checker_ignores_temporary_indexes_and_missing_leaders(
 
 
 # ------------------------------------------------------------------ transactions
+@pytest.mark.slow
 def test_gsi_consistency_check_waits_for_lagging_replicas(start_cluster: StartCluster) -> None:
     """A follower that is behind has no index changes to send, but its items are older than the index."""
     cluster = start_cluster()
@@ -405,6 +411,7 @@ def test_simulation_detects_a_replica_rebuild_despite_gaps_in_partition_ids(
     assert machine.rebuilding == [child]
 
 
+@pytest.mark.slow
 def test_simulated_operator_removes_a_dead_node_when_automatic_replacement_cannot(
     start_cluster: StartCluster,
 ) -> None:
@@ -444,6 +451,7 @@ def test_planned_restart_of_all_nodes_waits_until_fault_injection_ends(start_clu
     cluster.poll_until(lambda: all(machine.crashes for machine in cluster.machines.values()))
 
 
+@pytest.mark.slow
 def test_partition_elects_a_leader_after_disks_lose_a_membership_change(start_cluster):
     """The most recent logs still count n4, which has left. The catalog has lost the end of the move too."""
     cluster = start_cluster(machines=4, partitions=2)
@@ -466,6 +474,7 @@ def test_partition_elects_a_leader_after_disks_lose_a_membership_change(start_cl
     cluster.poll_until(lambda: partition in cluster.leaders())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_damaged", [False, True], ids=["intact", "damaged"])
 @pytest.mark.parametrize(
     ("partition", "source", "target"), [(0, "n1", "n4"), (1, "n4", "n1")], ids=["catalog", "data partition"]
@@ -494,6 +503,7 @@ def test_partition_recovers_if_only_its_former_voter_remembers_a_move(
     cluster.settle()
 
 
+@pytest.mark.slow
 def test_partition_recovers_without_a_move_to_a_node_whose_join_was_lost(start_cluster):
     """The new node still reports the move, but the other nodes have no link to it."""
     cluster = start_cluster(partitions=1, may_lose=True)
@@ -646,6 +656,7 @@ def test_invariants_are_not_checked_on_half_applied_state(
     assert len(checked) == len(process.host.replicas)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("failed", "is_void"), [(("n3",), False), (("n1",), False), (("n1", "n3"), True)])
 def test_voting_twice_is_a_violation_unless_voter_and_candidate_both_lost_data(start_cluster, failed, is_void):
     cluster = start_cluster()
