@@ -14,6 +14,7 @@ import uvloop
 
 from chaos.clients.log import ClientLog
 from chaos.clients.placement import find_partition
+from chaos.clients.port import WorkloadError
 from chaos.clients.session import TABLE, Session
 from chaos.result import Verdict
 from chaos.scenario import WorkloadSpec
@@ -22,20 +23,15 @@ from chaos.targets.local import LocalTarget
 from chaos.targets.regions import regions_of
 from chaos.workloads.agreement import agreement, compare_partitions, stale_reads
 from chaos.workloads.backups import Backups
-from chaos.workloads.bank import Bank
-from chaos.workloads.base import Workload, WorkloadError
-from chaos.workloads.counters import Counters
+from chaos.workloads.base import Workload
+from chaos.workloads.closed_loops import ClosedLoops
 from chaos.workloads.encryption import Encryption
-from chaos.workloads.eventual import EventualReaders
 from chaos.workloads.everything import Everything
 from chaos.workloads.hot import HotPartition
 from chaos.workloads.probes import Probes
 from chaos.workloads.regions import Regions
-from chaos.workloads.registers import Registers
-from chaos.workloads.sets import Sets
 from chaos.workloads.streams import Streams
 from chaos.workloads.tables import Tables
-from chaos.workloads.transfers import Transfers
 from router.http.authorization import DEFAULT_REGION
 from testbed.harness.connection import Pool
 from testbed.harness.http import ConnectionLost, HttpConnection
@@ -173,22 +169,20 @@ class WorkloadRunner:
 def make_workloads(spec: WorkloadSpec, session: Session, zones: dict[str, str], seed: int) -> list[Workload]:
     """Create the single-region workloads that a scenario enables."""
     made: list[Workload] = []
+    loops = ClosedLoops(session, zones, seed)
     if spec.registers is not None:
-        registers = Registers(session, seed=seed, **dict(spec.registers))
-        made.append(registers)
-        if spec.eventual is not None:
-            made.append(EventualReaders(session, registers.keys, zones, seed=seed, **dict(spec.eventual)))
+        made += loops.registers(spec.registers, spec.eventual)
     if spec.counters is not None:
-        made.append(Counters(session, seed=seed, **dict(spec.counters)))
+        made.append(loops.counters(spec.counters))
     if spec.sets is not None:
-        made.append(Sets(session, seed=seed, **dict(spec.sets)))
+        made.append(loops.sets(spec.sets))
     if spec.bank is not None:
-        made.append(Bank(session, seed=seed, **dict(spec.bank)))
+        made.append(loops.bank(spec.bank))
     if spec.transfers is not None:
-        transfers = Transfers(session, seed=seed, **dict(spec.transfers))
+        transfers, banks = loops.transfers(spec.transfers)
         made.append(transfers)
         if spec.backups is not None:
-            made.append(Backups(session, transfers, **dict(spec.backups)))
+            made.append(Backups(session, banks, **dict(spec.backups)))
     if spec.streams is not None:
         made.append(Streams(session, seed=seed, **dict(spec.streams)))
     if spec.tables is not None:

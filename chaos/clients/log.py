@@ -24,7 +24,7 @@ class CallOutcome(enum.Enum):
 class Operation:
     """One request, as the charts show it. Times are seconds since the load began."""
 
-    kind: str  # write, read, eventual; transfer, total (chaos.workloads.transfers); hot
+    kind: str  # write, read, eventual; transfer, total (testbed.workloads.transfers); hot
     # The partition that owned the key when the run began.
     partition: int
     # For an open-loop request, this is the scheduled send time, even if the request was sent later.
@@ -37,7 +37,7 @@ class Operation:
     was_sent: bool = True
     key: str = ""
     is_throttled: bool = False
-    # A transaction that a conflict cancelled. Its outcome is OK, but it counts as neither a success nor a failure.
+    # A request that conflicted with a transaction. Its outcome is OK, but it counts as neither a success nor a failure.
     is_cancelled: bool = False
 
 

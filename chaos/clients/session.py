@@ -143,13 +143,15 @@ class Session:
         client: int,
         due_s: float | None = None,
         is_probe: bool = False,
+        may_conflict: bool = False,
     ) -> CallResult:
         """Send and log a request for the item `key`. `client` selects the router.
 
-        An open loop passes `due_s`, the time from which the request's latency is measured.
+        An open loop passes `due_s`, the time from which the request's latency is measured. `may_conflict` means
+        that a transaction may have locked the item.
         """
-        # In a transaction, each action names its own table.
-        body = dict(request) if "TransactItems" in request else {"TableName": self.table, **request}
+        # In a transaction or a batch, each action names its own table.
+        body = request if request.keys() & {"TransactItems", "RequestItems"} else {"TableName": self.table, **request}
         # Probes omit the trace header, so that they measure what an ordinary client gets.
         headers = "" if is_probe else TRACE_HEADER
         data = request_bytes(
@@ -163,6 +165,10 @@ class Session:
             pool, reply = await self._routers.call(client, data, RESPONSE_TIMEOUT_S)
             served_by = reply.served_by
             outcome, label, document, condition_failed = classify_reply(reply, kind, self.log.injected_errors)
+            if document.get("UnprocessedItems"):
+                outcome, label = CallOutcome.UNKNOWN, "unprocessed items"
+            elif may_conflict and label == f"unexpected 400 {CONFLICT}":
+                outcome, label, condition_failed = CallOutcome.OK, "cancelled: TransactionConflict", True
         except Unsent as error:
             label, was_sent = f"not sent: {short_reason(error)}", False
         except Lost as error:

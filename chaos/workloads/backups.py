@@ -1,4 +1,4 @@
-"""Takes backups and point-in-time restores of the table while bank transfers run (chaos.workloads.transfers).
+"""Takes backups and point-in-time restores of the table while bank transfers run (testbed.workloads.transfers).
 
 Every backup must become AVAILABLE, and every restored table ACTIVE. Each restored bank must have the correct total. It
 must contain every transfer that was acknowledged before the restore point, and none that was sent after it.
@@ -12,15 +12,17 @@ from collections.abc import Callable, Coroutine, Mapping, Sequence
 from functools import partial
 from typing import Any
 
+from chaos.clients.port import WorkloadError
 from chaos.clients.session import Session
 from chaos.result import Verdict
-from chaos.workloads.base import WorkloadError, verdict
-from chaos.workloads.transfers import OPENING_BALANCE, Transfers
+from chaos.workloads.base import verdict
+from chaos.workloads.closed_loops import OPENING_BALANCE
 from runtime.json_type import Json
 from runtime.pages import Pages
 from runtime.plurals import counted
 from testbed.histories.features.table import Restored
 from testbed.histories.records import Outcome
+from testbed.workloads.transfers import Transfers, balance_of
 
 POLL_S = 0.25
 SETUP_S_MAX = 40.0
@@ -38,9 +40,9 @@ class _UnexpectedError(Exception):
 class Backups:
     """A client that alternately starts a backup and a point-in-time restore, without waiting for earlier ones."""
 
-    def __init__(self, session: Session, transfers: Transfers, *, every_ms: float) -> None:
+    def __init__(self, session: Session, banks: Sequence[Transfers], *, every_ms: float) -> None:
         self._session = session
-        self.transfers = transfers
+        self.banks = banks
         # Called with the items of each point-in-time restore.
         self.on_restored: Callable[[Restored], None] = lambda _restored: None
         self._every_s = every_ms / 1000
@@ -91,7 +93,7 @@ class Backups:
 
     async def _restore_and_check(self, kind: str, name: str) -> None:
         title = f"{name}, started at {self._session.now_s():.1f} s"
-        least = self.transfers.acknowledged()
+        least = sum((bank.acknowledged for bank in self.banks), Counter[str]())
         try:
             time_s, most = await (self._from_backup(name) if kind == "backup" else self._from_instant(name))
             self._waits_for[name] = "its table to become ACTIVE"
@@ -103,13 +105,18 @@ class Backups:
             if time_s is not None:
                 self.on_restored(Restored(round(time_s * 1000), items))
             accounts = _accounts(items)
-            for bank in self.transfers.banks:
-                self._problems += [f"{title}: {one}" for one in bank_problems(bank, accounts, least, most)]
+            for bank in self.banks:
+                self._problems += [
+                    f"{title}: {one}" for one in bank_problems(list(bank.accounts), accounts, least, most)
+                ]
             self._counts[kind] += 1
             await self._send("DeleteTable", ("ResourceNotFound", "ResourceInUse"), TableName=name)
         except _UnexpectedError as error:
             self._problems.append(f"{title}: {error}")
         del self._waits_for[name]
+
+    def _possible(self) -> Counter[str]:
+        return sum((bank.possible for bank in self.banks), Counter[str]())
 
     async def _from_backup(self, name: str) -> tuple[float | None, Mapping[str, int]]:
         """Back up the table and start restoring the backup.
@@ -122,7 +129,7 @@ class Backups:
         while details["BackupStatus"] != "AVAILABLE":
             await asyncio.sleep(POLL_S)
             details = (await self._send("DescribeBackup", BackupArn=arn))["BackupDescription"]["BackupDetails"]
-        most = self.transfers.possible()
+        most = self._possible()
         await self._restore("RestoreTableFromBackup", name, BackupArn=arn)
         return None, most
 
@@ -132,7 +139,7 @@ class Backups:
         await asyncio.sleep(MARGIN_S)
         time_s = round(time.time(), 3)
         await asyncio.sleep(MARGIN_S)
-        most = self.transfers.possible()
+        most = self._possible()
         await self._until_restorable(time_s)
         await self._restore(
             "RestoreTableToPointInTime", name, SourceTableName=self._session.table, RestoreDateTime=time_s
@@ -170,14 +177,13 @@ class Backups:
 
 
 def _accounts(items: Sequence[Json]) -> dict[str, tuple[int, int]]:
-    accounts = (item for item in items if "transfers" in item and "balance" in item)
-    return {item["pk"]["S"]: (int(item["balance"]["N"]), int(item["transfers"]["N"])) for item in accounts}
+    return {item["pk"]["S"]: (balance_of(item), int(item["paid"]["N"])) for item in items if "paid" in item}
 
 
 def bank_problems(
     bank: Sequence[str], accounts: Mapping[str, tuple[int, int]], least: Mapping[str, int], most: Mapping[str, int]
 ) -> list[str]:
-    """Check a restored bank. `accounts` has (balance, transfer count) by key. `least` and `most` bound each count."""
+    """Check a restored bank. `accounts` has (balance, transfers paid) by key. `least` and `most` bound each count."""
     if missing := [key for key in bank if key not in accounts]:
         return [f"{key} is missing" for key in missing]
     problems = [

@@ -1,23 +1,18 @@
 """The workload interface, modelled on FoundationDB's: setup, clients that run until stopped, and a final check.
 
-Workloads derive their randomness from the seed. A client never checks what another client saw, because verdicts are
-computed from the whole history.
+Workloads derive their randomness from the seed.
 """
 
 import asyncio
 import random
-from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from typing import Any, Protocol
 
 from chaos.clients.log import CallOutcome
+from chaos.clients.port import QUIET_ATTEMPTS, QUIET_PAUSE_S, WorkloadError
 from chaos.clients.session import CallResult, Session
 from chaos.result import Verdict
 
-# The pause after a refusal or an unknown outcome. With immediate retries, the clients would measure their own load.
-BACKOFF_S = 0.02
-FINAL_READ_ATTEMPTS = 50
-FINAL_READ_PAUSE_S = 0.1
 UNTIL_ATTEMPTS = 300
 VIOLATIONS_SHOWN = 10
 
@@ -33,26 +28,7 @@ class Workload(Protocol):
         """Check the workload's guarantees, after the load has stopped and the cluster is healthy again."""
 
 
-class RandomClients(ABC):
-    """Base class of the workloads whose clients all run the same loop, each with its own random generator."""
-
-    def __init__(self, session: Session, seed: int, name: str, clients: int, think_ms: float) -> None:
-        self._session = session
-        self._randoms = randoms(seed, name, clients)
-        self._think_s = think_ms / 1000
-
-    def clients(self) -> list[Coroutine[Any, Any, None]]:
-        return [self._run(number, rng) for number, rng in enumerate(self._randoms)]
-
-    @abstractmethod
-    async def _run(self, number: int, rng: random.Random) -> None: ...
-
-
-class WorkloadError(Exception):
-    """A workload's setup or final check could not complete, although no fault was active."""
-
-
-def key_of(text: str) -> Mapping[str, Any]:
+def key_of(text: str) -> dict[str, Any]:
     return {"pk": {"S": text}}
 
 
@@ -72,20 +48,20 @@ async def put(session: Session, key: str, attributes: Mapping[str, Any], *, clie
 
 async def put_with_retries(session: Session, key: str, attributes: Mapping[str, Any]) -> None:
     """Write an item during setup. Raises WorkloadError if every attempt fails."""
-    for attempt in range(FINAL_READ_ATTEMPTS):
+    for attempt in range(QUIET_ATTEMPTS):
         if (await put(session, key, attributes, client=attempt)).ok:
             return
-        await asyncio.sleep(FINAL_READ_PAUSE_S)
+        await asyncio.sleep(QUIET_PAUSE_S)
     raise WorkloadError(f"cannot write {key} during setup")
 
 
 async def final_item(session: Session, key: str, *, client: int = 0, strong: bool = True) -> Mapping[str, Any] | None:
     """Read an item after the load. Raises WorkloadError if every attempt fails."""
-    for attempt in range(FINAL_READ_ATTEMPTS):
+    for attempt in range(QUIET_ATTEMPTS):
         result = await read(session, key, client=client + attempt, strong=strong)
         if result.outcome is CallOutcome.OK:
             return result.item
-        await asyncio.sleep(FINAL_READ_PAUSE_S)
+        await asyncio.sleep(QUIET_PAUSE_S)
     raise WorkloadError(f"cannot read {key} after all faults were healed")
 
 
@@ -94,7 +70,7 @@ async def until(is_done: Callable[[], Awaitable[bool]], otherwise: str) -> None:
     for _ in range(UNTIL_ATTEMPTS):
         if await is_done():
             return
-        await asyncio.sleep(FINAL_READ_PAUSE_S)
+        await asyncio.sleep(QUIET_PAUSE_S)
     raise WorkloadError(otherwise)
 
 

@@ -18,11 +18,12 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from chaos.clients.port import WorkloadError
 from chaos.clients.session import Session
 from chaos.result import Verdict
 from chaos.workloads import recording_function
 from chaos.workloads.backups import Backups
-from chaos.workloads.base import WorkloadError, key_of, verdict
+from chaos.workloads.base import key_of, verdict
 from dynamo.streams.names import PLACES
 from local.base.processes import module_command
 from runtime.json_type import Json
@@ -48,8 +49,7 @@ class Everything:
         self._table = SharedTable(
             name=self._session.table,
             regions={session.region: partial(self._send, session) for session in sessions},
-            key_of=lambda name: dict(key_of(name)),
-            balance="balance",
+            key_of=key_of,
             function=PythonFunction(data, self._session.region, self._session.table),
             logged_ms=lambda sequence: sequence // PLACES >> 16,
             now_s=time.monotonic,
@@ -58,7 +58,7 @@ class Everything:
             gather=asyncio.gather,
             rng=random.Random(f"{seed}/everything"),
             patience_s=CATCH_UP_TIMEOUT_S,
-            transaction_keys={item_text(key_of(key)) for bank in backups.transfers.banks for key in bank},
+            transaction_keys={item_text(key_of(key)) for bank in backups.banks for key in bank.accounts},
         )
         backups.on_restored = self._table.restored.append
         self._features = AllFeatures(self._table)

@@ -12,12 +12,13 @@ from functools import partial
 from typing import Any
 
 from chaos.clients.log import CallOutcome
+from chaos.clients.port import WorkloadError
 from chaos.clients.session import Session
 from chaos.region_lag import Beat, Outage, behind_ms, check_outages
 from chaos.result import RegionLag, Verdict
 from chaos.scenario import RegionsSpec
 from chaos.targets.regions import RegionsTarget
-from chaos.workloads.base import WorkloadError, key_of, put, randoms, read, until, verdict
+from chaos.workloads.base import key_of, put, randoms, read, until, verdict
 from runtime.json_type import Json
 from runtime.plurals import counted
 from testbed.histories.records import Action, Call, Outcome

@@ -32,7 +32,7 @@ class Streams:
         self._session = session
         self._keys = session.choose_keys("streamed", KEYS_EACH)
         self._writer = StreamWriter(
-            self._session.table, [dict(key_of(key)) for key in self._keys], session.now_s, repeats_tokens=True
+            self._session.table, [key_of(key) for key in self._keys], session.now_s, repeats_tokens=True
         )
         self._draw, *self._randoms = randoms(seed, "streams", clients + 1)
         self._think_s = think_ms / 1000

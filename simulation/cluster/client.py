@@ -5,9 +5,8 @@ have been applied. After throttling or a 503, it has not.
 """
 
 import asyncio
-import enum
 import random
-from typing import Any, NamedTuple
+from typing import Any
 
 import orjson
 
@@ -20,6 +19,7 @@ from simulation.base.table import ring_over
 from simulation.base.world import World
 from simulation.cluster.router import Reply, RouterMachine
 from simulation.cluster.sdk import NAMED_WRITES, SdkWriter
+from testbed.workloads.port import ClientResponse, RequestOutcome
 from topology.base.ring import HASH_BYTES, PartitionRing
 
 _LATENCY_S = (0.0002, 0.002)
@@ -34,26 +34,6 @@ _REFUSALS = frozenset(
         "TransactionInProgressException",
     )
 )
-
-
-class RequestOutcome(enum.Enum):
-    """What a client can conclude about the effect of its request."""
-
-    OK = "ok"
-    FAILED = "failed"  # a condition failed, or a transaction was cancelled for another reason
-    REFUSED = "refused"  # no effect, and a retry may succeed
-    UNKNOWN = "unknown"  # the request may have taken effect
-    ERROR = "error"  # no effect; `code` names the error
-
-
-class ClientResponse(NamedTuple):
-    outcome: RequestOutcome
-    body: dict[str, Any]
-    code: str = ""
-
-    @property
-    def is_ok(self) -> bool:
-        return self.outcome is RequestOutcome.OK
 
 
 _TIMED_OUT = ClientResponse(RequestOutcome.UNKNOWN, {}, "no answer")

@@ -19,7 +19,6 @@ from dynamo.values import Item
 from simulation.base.knobs import ROUTERS, Knobs
 from simulation.base.sampling import draw_knobs, with_extra_loads
 from simulation.base.world import World
-from simulation.cluster.client import ClientResponse, RequestOutcome
 from simulation.cluster.router import REGION, RouterProcess
 from simulation.dax.database import TABLE, Host
 from simulation.dax.history import ABSENT
@@ -29,6 +28,7 @@ from simulation.regions.region import Region
 from simulation.report import Report
 from simulation.safety.replay import LogReplay
 from simulation.workloads.base import Workload, is_active
+from testbed.workloads.port import ClientResponse, RequestOutcome
 from topology.catalog.tables import TableInfo
 from topology.settings.regions import RegionSettings
 from wire import log_pb2

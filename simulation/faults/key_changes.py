@@ -18,8 +18,8 @@ from simulation.base.knobs import ROUTERS, Encryption
 from simulation.base.loop import ProcessDied, run_on
 from simulation.base.world import World
 from simulation.cluster.assembly import Cluster
-from simulation.cluster.client import RequestOutcome
 from simulation.faults.moves import Operator
+from testbed.workloads.port import RequestOutcome
 from topology.catalog.tables import SYSTEM_REGION
 from topology.settings.security import SecuritySettings
 from wire import catalog_pb2 as pb

@@ -8,11 +8,11 @@ from typing import Any
 
 from simulation.base.knobs import ROUTERS
 from simulation.base.world import World
-from simulation.cluster.client import ClientResponse, RequestOutcome
 from simulation.regions.links import Links
 from simulation.regions.plan import SHORT_LEAVE_WAIT_S, RegionsPlan
 from simulation.regions.region import TABLE, Region
 from simulation.regions.writers import Writers
+from testbed.workloads.port import ClientResponse, RequestOutcome
 from topology.catalog.global_tables import others_of
 from wire import catalog_pb2
 

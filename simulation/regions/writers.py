@@ -8,11 +8,12 @@ import random
 import string
 from typing import Any
 
-from simulation.cluster.client import ClientResponse, RequestOutcome
+from simulation.base.table import key_item
 from simulation.regions.region import TABLE, Region
-from simulation.workloads.base import WORKERS, concurrently, key_schema, table_shape
-from simulation.workloads.registers import Registers, key_of
+from simulation.workloads.base import WORKERS, key_schema, table_shape
+from simulation.workloads.registers import Registers
 from testbed.histories.records import Action
+from testbed.workloads.port import RequestOutcome
 
 _HOT_KEYS = 4
 _NEW_KEY_S = 1.5
@@ -27,11 +28,14 @@ class Writers(Registers):
     """The workload of one replica. A region that rejoins the table gets a new instance."""
 
     table = TABLE
+    bursts = (1, 1, 1, 3)
 
     def __init__(self, region: Region, number: int, *, is_strong: bool) -> None:
         self.letter = string.ascii_letters[number]
         self.name = f"{region.name}/{self.letter}"
         super().__init__(region.context, WORKERS / region.context.knobs.request_rate)
+        # Replicas are added and removed during the run.
+        self.registers.expected_errors = ("ResourceNotFound",)
         self.region = region
         self._is_strong = is_strong
 
@@ -47,72 +51,65 @@ class Writers(Registers):
                 more["LocalSecondaryIndexes"] = [{"IndexName": "by-value-local", **shape}]
         await self.make_table(TABLE, ("g", "k"), **more)
 
-    async def step(self, worker: int, rng: random.Random) -> None:
-        await concurrently(self._request(worker, rng) for _ in range(rng.choice((1, 1, 1, 3))))
-
-    async def _request(self, worker: int, rng: random.Random) -> None:
+    async def request(self, worker: int, rng: random.Random) -> None:
         hot = int(self.clients.now / _NEW_KEY_S)
         numbers = range(0 if rng.random() < _COLD_PROBABILITY else hot, hot + _HOT_KEYS)
         key, *others = map(_key, rng.sample(numbers, 3))
         chance = rng.random()
         if chance < 0.25:
-            await self._get(worker, key, is_strong=rng.random() < 0.8)
+            await self.registers.get(worker, key, is_strong=rng.random() < 0.8)
         elif chance < 0.45:
-            await self._put(worker, key, rng)
+            await self.registers.put(worker, key, rng)
         elif chance < 0.65:
-            await self._delete(worker, key, sees_old=rng.random() < 0.5)
+            await self.registers.delete(worker, key, rng)
         elif chance < 0.7:
-            await self._write_batch(worker, [key, *others])
+            await self.registers.write_batch(worker, [key, *others])
         elif chance < 0.78:
-            await self._set(worker, "Update", key, self.next_value())
+            await self._set(worker, "Update", key, self.registers.next_value())
         elif self._is_strong:
             # Strong tables have no transactions, and repeated values would make the linearizability check expensive.
-            await self._get(worker, key, is_strong=True)
+            await self.registers.get(worker, key, is_strong=True)
         elif chance < 0.92:
             await self._set(worker, rng.choice(("Put", "Update")), key, self._same_value(key))
         else:
             await self._transact(worker, key, *others)
 
     def _same_value(self, key: str) -> str:
-        return self._last_values.get(key) or self.next_value()
+        return self.registers.last_values.get(key) or self.registers.next_value()
 
     def _change(self, kind: str, key: str, value: str | None) -> dict[str, Any]:
         if value is None:
-            return {"TableName": TABLE, "Key": key_of(key)}
+            return {"TableName": TABLE, "Key": key_item(key)}
         if kind == "Put":
-            return {"TableName": TABLE, "Item": self.item(key, value)}
+            return {"TableName": TABLE, "Item": self.registers.item(key, value)}
         update = {"UpdateExpression": "SET v = :v", "ExpressionAttributeValues": {":v": {"S": value}}}
-        return {"TableName": TABLE, "Key": key_of(key), **update}
+        return {"TableName": TABLE, "Key": key_item(key), **update}
 
     async def _set(self, worker: int, kind: str, key: str, value: str) -> bool:
-        call, request = self._call(key, Action.PUT, value=value), self._change(kind, key, value)
-        self._record_write(call, response := await self.send(worker, f"{kind}Item", request), request)
-        return response.is_ok
+        call, request = self.registers.call(key, Action.PUT, value=value), self._change(kind, key, value)
+        return await self.registers.write(worker, call, f"{kind}Item", request)
 
     async def _transact(self, worker: int, put: str, updated: str, deleted: str) -> None:
         changes = (
-            ("Put", put, self.next_value()),
+            ("Put", put, self.registers.next_value()),
             ("Update", updated, self._same_value(updated)),
             ("Delete", deleted, None),
         )
-        calls = [self._call(key, Action.PUT if value else Action.DELETE, value=value) for _, key, value in changes]
+        calls = [
+            self.registers.call(key, Action.PUT if value else Action.DELETE, value=value) for _, key, value in changes
+        ]
         request = {"TransactItems": [{change[0]: self._change(*change)} for change in changes]}
         response = await self.send(worker, "TransactWriteItems", request)
         if response.outcome is not RequestOutcome.FAILED:
             for call in calls:
-                self._record_write(call, response, request)
-
-    def check_not_rejected(self, response: ClientResponse, request: dict[str, Any]) -> None:
-        """Also accept ResourceNotFound, because replicas are added and removed during the run."""
-        if not response.code.startswith("ResourceNotFound"):
-            super().check_not_rejected(response, request)
+                self.registers.record_write(worker, call, response, request)
 
     async def write_and_read(self) -> None:
-        while not await self._set(0, "Put", _key(0), self.next_value()):
+        while not await self._set(0, "Put", _key(0), self.registers.next_value()):
             await self.pause()
         await self.read(_key(0))
 
     async def read(self, key: str) -> None:
         """Retry a strong read of `key` until it succeeds."""
-        while not await self._get(0, key, is_strong=True):
+        while not await self.registers.get(0, key, is_strong=True):
             await self.pause()

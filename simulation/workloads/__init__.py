@@ -1,13 +1,11 @@
-"""The client workloads of simulation runs, one per module. See OVERVIEW.md."""
+"""The client workloads of simulation runs. See OVERVIEW.md."""
 
 from simulation.base.knobs import Load
 from simulation.workloads.backups import Backups
-from simulation.workloads.bank import Bank
 from simulation.workloads.base import Workload, WorkloadContext
-from simulation.workloads.counters import Counters
 from simulation.workloads.indexes import Indexes
-from simulation.workloads.lists import Lists
 from simulation.workloads.registers import Registers
+from simulation.workloads.single_items import Bank, Counters, Lists
 from simulation.workloads.streams import Streams
 from simulation.workloads.tables import Tables
 from simulation.workloads.throttled import Frozen, Throttled

@@ -7,6 +7,7 @@ accepted backup or restore finishes.
 
 import asyncio
 import random
+from collections import Counter
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -18,11 +19,12 @@ from services.archive.manifest import read_manifest
 from services.archive.stores import StoreUnavailable
 from simulation.base.index_rows import differences_in, schema_of
 from simulation.base.table import key_item
-from simulation.cluster.client import ClientResponse, RequestOutcome
 from simulation.cluster.machine import newest_catalog
 from simulation.safety.replay import LogReplay
 from simulation.workloads.base import key_schema, table_shape
-from simulation.workloads.transfers import TOTAL, Account, Transfers, balance_of
+from simulation.workloads.transfers import Transfers
+from testbed.workloads.port import ClientResponse, RequestOutcome
+from testbed.workloads.transfers import balance_of
 from wire import catalog_pb2
 
 NOTES = tuple(f"n{group}-{number}" for group in range(6) for number in range(3))
@@ -55,9 +57,9 @@ class Backups(Transfers):
         self._acknowledged: set[str] = set()
         self._reported_earliest_ms: set[int] = set()
 
-    def address_of(self, account: Account) -> dict[str, Any]:
+    def address_of(self, account: str) -> dict[str, Any]:
         """Return an account's table and key. All accounts are in one table, because a backup covers a single table."""
-        name = {"S": "/".join(account)}
+        name = {"S": account}
         return {"TableName": self.table, "Key": {"g": name, "k": name}}
 
     async def make_tables(self) -> None:
@@ -78,10 +80,6 @@ class Backups(Transfers):
         catalog = newest_catalog(self.context.machines.values())
         assert catalog is not None
         return next(table for table in catalog.tables if table.name == name)
-
-    def _new_name(self, kind: str) -> str:
-        self._number += 1
-        return f"{kind}-{self._number}"
 
     # ------------------------------------------------------------------ writes
     async def step(self, worker: int, rng: random.Random) -> None:
@@ -123,14 +121,14 @@ class Backups(Transfers):
         return response
 
     async def _back_up(self) -> None:
-        notes, paid = set(self._acknowledged), dict(self._done)
+        notes, paid = set(self._acknowledged), self.bank.acknowledged.copy()
         response = await self._retry("CreateBackup", TableName=self.table, BackupName=self._new_name("backup"))
         arn = response.body["BackupDetails"]["BackupArn"]
         await self._restore_backup(arn, notes, paid)
         if self.rng.random() < 0.5:
             await self._retry("DeleteBackup", "BackupNotFound", "BackupInUse", BackupArn=arn)
 
-    async def _restore_backup(self, arn: str, notes: set[str], paid: dict[Account, int]) -> None:
+    async def _restore_backup(self, arn: str, notes: set[str], paid: Counter[str]) -> None:
         while (moment_ms := await self._backup_time_ms(arn)) is None:
             await self.pause()
         for write in self._replay.writes[self._table.table_id]:
@@ -140,8 +138,8 @@ class Backups(Transfers):
                     f"{arn} at {moment_ms} lacks the acknowledged write {item['v']} at {write.time_ms}"
                 )
         for item in _accounts(self._replay.table_at(self._table.table_id, moment_ms)):
-            account = tuple(item["k"]["S"].split("/"))
-            self._check_paid(account, item, paid[account])
+            account = item["k"]["S"]
+            self.bank.check_paid(account, item, paid[account])
         await self._restore("RestoreTableFromBackup", moment_ms, BackupArn=arn)
 
     async def _backup_time_ms(self, arn: str) -> int | None:
@@ -205,7 +203,7 @@ class Backups(Transfers):
             # A backup whose CreateBackup response was lost may still be in progress, and blocks DeleteTable.
             await self._retry("DeleteTable", "ResourceNotFound", "ResourceInUse", TableName=self.table)
             await self.pause()
-        await self._restore_backup(left[0]["BackupArn"], self._acknowledged, self._done)
+        await self._restore_backup(left[0]["BackupArn"], self._acknowledged, self.bank.acknowledged)
 
     def check(self) -> None:
         """Compare each restored table with a replay of the logs. Call it only when no transaction is open."""
@@ -213,8 +211,8 @@ class Backups(Transfers):
         for name, moment_ms in self.restored.items():
             table = self._catalog_table(name)
             rows = {key: record for state in states.values() for key, record in state.rows_after(table.table_id, b"")}
-            if (total := sum(map(balance_of, _accounts(rows)))) != TOTAL:
-                raise self.violation(f"the total of {name} at {moment_ms} is {total} and not {TOTAL}")
+            if (total := sum(map(balance_of, _accounts(rows)))) != self.bank.total:
+                raise self.violation(f"the total of {name} at {moment_ms} is {total} and not {self.bank.total}")
             logged = self._replay.table_at(self._table.table_id, moment_ms)
             expected = {schema_of(table).rehashed(key): record for key, record in logged.items()}
             for key, _ in sorted(rows.items() ^ expected.items()):

@@ -13,13 +13,14 @@ from typing import Any
 from node.machine.state import PartitionState
 from simulation.base.knobs import ROUTERS, Fault, Knobs
 from simulation.base.world import World
-from simulation.cluster.client import ClientResponse, Clients, RequestOutcome
+from simulation.cluster.client import Clients
 from simulation.cluster.machine import Machine
 from simulation.cluster.objects import MemoryObjectStore
 from simulation.cluster.process import Process
 from simulation.safety.checks import Checks
 from testbed.histories.linearizability import Verdict, check_linearizability
-from testbed.histories.records import Call
+from testbed.histories.records import Call, by_key
+from testbed.workloads.port import ClientResponse, RequestOutcome
 
 WORKERS = 4
 # The pause before a retry, in seconds, scaled by `Knobs.pace`.
@@ -61,7 +62,12 @@ class WorkloadContext:
 
 
 class Workload:
+    """Implements testbed.workloads.port.Client, and runs the workers."""
+
     name = ""
+    routers = ROUTERS
+    # The possible numbers of concurrent requests in one step.
+    bursts: tuple[int, ...] = (1, 1, 2, 4)
     # Whether single-item writes go through the SDK, in the seeds that enable it.
     uses_sdk = True
 
@@ -71,6 +77,9 @@ class Workload:
         self.rng = context.world.random_stream(f"workload/{self.name}")
         self.is_working = False
         self.undecided = 0
+        # The history: the eventually consistent reads, and all other calls.
+        self.eventual: list[Call] = []
+        self.calls: list[Call] = []
         self._pause_s = pause_s
         self._workers: list[asyncio.Task[None]] = []
 
@@ -80,7 +89,11 @@ class Workload:
         raise NotImplementedError
 
     async def step(self, worker: int, rng: random.Random) -> None:
-        """Send the next request, or burst of requests, of one worker."""
+        """Take one worker's next step, which by default is a burst of requests."""
+        await concurrently(self.request(worker, rng) for _ in range(rng.choice(self.bursts)))
+
+    async def request(self, worker: int, rng: random.Random) -> None:
+        """Send one random request of a burst."""
         raise NotImplementedError
 
     def writes_end_in(self, seconds: float) -> None:
@@ -126,6 +139,13 @@ class Workload:
         return Fault.CLOCK_JUMP not in self.context.knobs.faults
 
     # ------------------------------------------------------------------ requests
+    def now(self) -> float:
+        return self.clients.now
+
+    def record(self, worker: int, call: Call, response: ClientResponse) -> None:
+        del worker, response
+        (self.eventual if call.is_eventual else self.calls).append(call)
+
     async def send(self, worker: int, action: str, request: dict[str, Any]) -> ClientResponse:
         """Send one request, usually to the router in the worker's zone."""
         router_id = self.clients.choose_router(self.rng, ROUTERS[worker % len(ROUTERS)])
@@ -167,14 +187,15 @@ class Workload:
         return self.context.world.violation(f"{self.name}: {what}")
 
     def check_linearizable(self, calls: Iterable[Call]) -> None:
-        by_key: dict[str, list[Call]] = {}
-        for call in calls:
-            by_key.setdefault(call.key, []).append(call)
-        for key, of_key in sorted(by_key.items()):
+        for key, of_key in by_key(calls).items():
             result = check_linearizability(of_key)
             if result.verdict is Verdict.VIOLATED:
                 raise self.violation(f"key {key} is not linearizable: {result.text()}")
             self.undecided += result.verdict is Verdict.UNDECIDED
+
+
+def simple_key(name: str) -> dict[str, Any]:
+    return {"k": {"S": name}}
 
 
 def table_shape(keys: tuple[str, ...]) -> dict[str, Any]:

@@ -10,10 +10,11 @@ from typing import Any
 
 from node.machine.state import PartitionState
 from simulation.base.index_rows import differences_in, missing_entries, pending_entries
-from simulation.cluster.client import ClientResponse
 from simulation.workloads.base import key_schema
-from simulation.workloads.registers import Registers, value_in
+from simulation.workloads.registers import Registers
 from testbed.histories.records import Action, Call
+from testbed.workloads.port import ClientResponse
+from testbed.workloads.registers import value_in
 from wire import catalog_pb2
 
 # Seconds, scaled by `Knobs.pace`. ADDED_AFTER_S is measured from the start of the writes.
@@ -120,9 +121,9 @@ class Indexes(Registers):
             await super().step(worker, rng)
 
     async def _query_index(self, worker: int, rng: random.Random) -> None:
-        if not self._last_values:
+        if not self.registers.last_values:
             return
-        value = rng.choice(sorted(self._last_values.values()))
+        value = rng.choice(sorted(self.registers.last_values.values()))
         request = {
             "TableName": self.table,
             "IndexName": BY_VALUE,
@@ -131,7 +132,7 @@ class Indexes(Registers):
         }
         began = self.clients.now
         response = await self.send(worker, "Query", request)
-        self.check_not_rejected(response, request)
+        self.registers.check_not_rejected(response, request)
         for item in response.body.get("Items", ()):
             call = Call(key=item["k"]["S"], action=Action.READ, invoked_at=began, is_strong=False)
             call.returned_at, call.observed = self.clients.now, value_in(item)

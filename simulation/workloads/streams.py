@@ -14,7 +14,6 @@ from functools import partial
 from dynamo.streams.names import partition_of
 from runtime.json_type import Json
 from simulation.base.knobs import ROUTERS, Fault
-from simulation.cluster.client import ClientResponse, RequestOutcome
 from simulation.cluster.machine import newest_catalog
 from simulation.workloads.base import Workload, WorkloadContext, concurrently
 from testbed.histories import records
@@ -22,6 +21,7 @@ from testbed.histories.stream_consumer import StreamConsumer
 from testbed.histories.stream_records import VIEWS, item_text
 from testbed.histories.stream_writer import Reply, StreamWriter
 from testbed.histories.streams import Write, check_chains, check_ends, check_writes
+from testbed.workloads.port import ClientResponse, RequestOutcome
 from topology.catalog.stream_changes import UNSETTLED
 from topology.settings.cluster import StreamSettings
 

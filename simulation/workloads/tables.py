@@ -11,10 +11,10 @@ from typing import Any
 
 from node.storage import keyspace
 from replication.ports import Family
-from simulation.cluster.client import ClientResponse, RequestOutcome
 from simulation.cluster.machine import newest_catalog
 from simulation.workloads.base import Workload, is_active, key_schema, table_shape
 from testbed.histories.records import Action, Call
+from testbed.workloads.port import ClientResponse, RequestOutcome
 from wire import catalog_pb2
 
 KEYS = tuple(f"k{number}" for number in range(4))
@@ -52,7 +52,6 @@ class Tables(Workload):
         super().__init__(*arguments)
         self._owned: dict[int, _WorkerTable] = {}
         self._number = 0
-        self._calls: list[Call] = []
 
     async def setup(self) -> None:
         """Do nothing: the workers create their own tables."""
@@ -165,7 +164,7 @@ class Tables(Workload):
                 call.returned_at = self.clients.now
             else:
                 owned.has_open_writes = True
-            self._calls.append(call)
+            self.calls.append(call)
 
     async def _get(self, worker: int, owned: _WorkerTable, key: str, *, is_strong: bool) -> None:
         call = self._call(owned, key, Action.READ)
@@ -192,7 +191,7 @@ class Tables(Workload):
         if generation > owned.generation or (is_strong and generation < owned.generation):
             raise self.violation(f"{owned.name} (generation {owned.generation}) shows another table's item: {call}")
         if is_strong:
-            self._calls.append(call)
+            self.calls.append(call)
 
     # ------------------------------------------------------------------ final checks
     def _catalog(self) -> catalog_pb2.Catalog:
@@ -223,7 +222,7 @@ class Tables(Workload):
             await self._scan(worker, owned, is_strong=False)
 
     def check(self) -> None:
-        self.check_linearizable(self._calls)
+        self.check_linearizable(self.calls)
         catalog = self._catalog()
         existing = {table.table_id for table in catalog.tables}
         existing.update(index.index_id for table in catalog.tables for index in table.indexes)

@@ -14,12 +14,13 @@ from dynamo.errors import DynamoError
 from services.capacity.switch_api import set_throttling
 from simulation.base.knobs import ROUTERS, Fault
 from simulation.base.loop import run_on
-from simulation.cluster.client import ClientResponse, RequestOutcome
+from simulation.base.table import key_item
 from simulation.cluster.sdk import NAMED_WRITES
 from simulation.workloads.base import READS, WORKERS, concurrently
 from simulation.workloads.indexes import BY_VALUE, Indexes
-from simulation.workloads.registers import KEYS, key_of
+from simulation.workloads.registers import KEYS
 from testbed.histories.records import Action, Call
+from testbed.workloads.port import ClientResponse, RequestOutcome
 
 # A provisioned bucket starts with this many seconds of its rate (capacity.initial_s).
 INITIAL_S = 1.0
@@ -140,7 +141,7 @@ class Throttled(Indexes):
                 self._admissions.setdefault((resource, kind), []).append(admission)
         return response
 
-    async def _request(self, worker: int, rng: random.Random) -> None:
+    async def request(self, worker: int, rng: random.Random) -> None:
         chance = rng.random()
         if chance < 0.1:
             await self._transact(worker, rng)
@@ -149,36 +150,38 @@ class Throttled(Indexes):
         elif chance < 0.23:
             await self._delete_by_statement(worker, rng.choice(KEYS))
         else:
-            await super()._request(worker, rng)
+            await super().request(worker, rng)
 
     async def _set(self, worker: int, key: str) -> None:
-        call = self._call(key, Action.PUT, value=self.next_value())
+        call = self.registers.call(key, Action.PUT, value=self.registers.next_value())
         update = {"UpdateExpression": "SET v = :v", "ExpressionAttributeValues": {":v": {"S": call.value}}}
-        request = {"TableName": self.table, "Key": key_of(key), **update}
-        self._record_write(call, await self.send(worker, "UpdateItem", request), request)
+        request = {"TableName": self.table, "Key": key_item(key), **update}
+        await self.registers.write(worker, call, "UpdateItem", request)
 
     async def _delete_by_statement(self, worker: int, key: str) -> None:
-        call = self._call(key, Action.DELETE)
+        call = self.registers.call(key, Action.DELETE)
         statement = f'DELETE FROM "{self.table}" WHERE g = ? AND k = ?'
-        request = {"Statement": statement, "Parameters": list(key_of(key).values())}
-        self._record_write(call, await self.send(worker, "ExecuteStatement", request), request)
+        request = {"Statement": statement, "Parameters": list(key_item(key).values())}
+        await self.registers.write(worker, call, "ExecuteStatement", request)
 
     async def _transact(self, worker: int, rng: random.Random) -> None:
         """Put two or three items in a transaction. If it commits with a token, check that a retry is not cancelled."""
         keys = rng.sample(KEYS, rng.randint(2, 3))
-        calls: list[Call] = [self._call(key, Action.PUT, value=self.next_value()) for key in keys]
-        puts = [{"Put": {"TableName": self.table, "Item": self.item(call.key, str(call.value))}} for call in calls]
+        calls: list[Call] = [self.registers.call(key, Action.PUT, value=self.registers.next_value()) for key in keys]
+        puts = [
+            {"Put": {"TableName": self.table, "Item": self.registers.item(call.key, str(call.value))}} for call in calls
+        ]
         token = {"ClientRequestToken": f"{self.table}-{calls[0].value}"} if rng.random() < 0.7 else {}
         request = {"TransactItems": puts, **token}
         response = await self.send(worker, "TransactWriteItems", request)
         if response.outcome is RequestOutcome.FAILED:
             return
         for call in calls:
-            self._record_write(call, response, request)
+            self.registers.record_write(worker, call, response, request)
         if response.is_ok and token and self.tokens_stay_valid:
             repeated = request | {"ReturnConsumedCapacity": "INDEXES"}
             again = await super().send(worker + 1, "TransactWriteItems", repeated)
-            self.check_not_rejected(again, request)
+            self.registers.check_not_rejected(again, request)
             if again.outcome is RequestOutcome.FAILED:
                 raise self.violation(f"{request} had committed, and its retry was cancelled: {again.body}")
 
@@ -225,9 +228,10 @@ class Frozen(Throttled):
         del more["LocalSecondaryIndexes"]
         await super().make_table(name, keys, **more)
 
-    def item(self, key: str, value: str) -> dict[str, Any]:
-        """Return an item that is small enough for the cost of every request to be known before admission."""
-        return {**key_of(key), "v": {"S": value}}
+    def attributes_for(self, value: str) -> dict[str, Any]:
+        """Keep items small enough for the cost of every request to be known before admission."""
+        del value
+        return {}
 
     async def _begin_throttling(self) -> None:
         await self._switch("on", left=self._budget, frozen=True)

@@ -11,13 +11,12 @@ from typing import Any, NamedTuple
 
 from simulation.base.index_rows import differences_in
 from simulation.base.knobs import ROUTERS
-from simulation.cluster.client import ClientResponse, RequestOutcome
 from simulation.cluster.machine import newest_catalog
 from simulation.workloads.base import Workload, concurrently, key_schema
 from testbed.histories.transactions import Transaction, check_transactions
+from testbed.workloads.port import ClientResponse, RequestOutcome
 
 PLAIN, INDEXED = "shelf", "shared"
-BURSTS = (1, 1, 2, 4)
 TRIES = 3
 _APPEND = "SET l = list_append(if_not_exists(l, :none), :new), v = :v"
 
@@ -94,10 +93,7 @@ class Transactions(Workload):
         }
         await self.send_until("PutItem", request, lambda one: one.is_ok or one.outcome is RequestOutcome.FAILED)
 
-    async def step(self, worker: int, rng: random.Random) -> None:
-        await concurrently(self._request(worker, rng) for _ in range(rng.choice(BURSTS)))
-
-    async def _request(self, worker: int, rng: random.Random) -> None:
+    async def request(self, worker: int, rng: random.Random) -> None:
         chance = rng.random()
         if chance < 0.45:
             await self._transact_write(worker, rng)

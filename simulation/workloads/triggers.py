@@ -34,7 +34,6 @@ def shared_table(
         name=name,
         regions=regions,
         key_of=key_item,
-        balance="cash",
         function=function,
         logged_ms=lambda sequence: sequence // PLACES >> 16,
         now_s=lambda: context.world.now,

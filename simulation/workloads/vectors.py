@@ -17,11 +17,11 @@ from node.machine.state import PartitionState
 from runtime.hybrid_clock import HybridClock
 from runtime.json_type import Json
 from simulation.base.index_rows import stale_blocks
+from simulation.base.table import key_item
 from simulation.safety.disk_contents import DiskContents
 from simulation.safety.plaintext import VECTOR_MARKER
 from simulation.workloads.base import concurrently
 from simulation.workloads.indexes import Indexes, string_attributes
-from simulation.workloads.registers import key_of, value_in
 from testbed.histories.records import Action
 
 # The distance function and HASH attribute of each index. All indexes have the inline filters "color" and "stars".
@@ -131,7 +131,7 @@ class Vectors(Indexes):
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
         self.searches = 0
-        self.fixed = [key_of(f"f{number}") | _draw_attributes(self.rng) for number in range(10)]
+        self.fixed = [key_item(f"f{number}") | _draw_attributes(self.rng) for number in range(10)]
         # The indexes that have served a search, and those whose fixed items have reached every replica.
         self._searchable = set(_INITIAL)
         self._settled: set[str] = set()
@@ -145,11 +145,11 @@ class Vectors(Indexes):
         update = {action: _definition(name) if action == "Create" else {"IndexName": name}}
         return {"AttributeDefinitions": _DEFINITIONS, "VectorIndexUpdates": [update]}
 
-    def item(self, key: str, value: str) -> Item:
+    def attributes_for(self, value: str) -> Item:
         """Derive the vector, tenant, color and stars from the value. Each of them is sometimes missing."""
         rng = random.Random(value)
         present = {name: one for name, one in _draw_attributes(rng).items() if rng.random() < 0.85}
-        return super().item(key, value) | present
+        return super().attributes_for(value) | present
 
     async def step(self, worker: int, rng: random.Random) -> None:
         if rng.random() < 0.6:
@@ -167,14 +167,15 @@ class Vectors(Indexes):
         if not response.is_ok:
             must_exist = was_searchable and name in (*_INITIAL, *self._added_names)
             if must_exist or not any(text in response.code for text in _NOT_SEARCHABLE):
-                self.check_not_rejected(response, request)
+                self.registers.check_not_rejected(response, request)
             return False
         self.searches += 1
         self._searchable.add(name)
         results, possible = response.body["SearchResults"], list(self.fixed)
         for item in (one["Item"] for one in results if "v" in one["Item"]):
-            self._record_read(self._call(item["k"]["S"], Action.READ), value_in(item), is_strong=False)
-            possible.append(self.item(item["k"]["S"], item["v"]["S"]))
+            call = self.registers.call(item["k"]["S"], Action.READ, is_strong=False)
+            self.registers.record_read(worker, call, response, item)
+            possible.append(self.registers.item(item["k"]["S"], item["v"]["S"]))
         if problem := search.problem_in(results, scanned or possible, scanned or required):
             raise self.violation(f"a search {problem}: {request} returned {results}")
         return True

@@ -34,11 +34,11 @@ def check_total(calls: Sequence[Call], total: int) -> list[str]:
 
 
 def check_bounds(calls: Sequence[Call]) -> list[str]:
-    """Return the problems with a counter's reads.
+    """Return the problems with a counter's reads. Every write must add one, with or without a condition.
 
     A strong read must include all acknowledged additions, and no read may exceed the number of attempted additions.
     """
-    additions = [call for call in calls if call.action is Action.ADD and not call.failed]
+    additions = [call for call in calls if call.action is not Action.READ and not call.failed]
     acknowledged = sorted(call.returned_at for call in additions if not call.is_open)
     attempted = sorted(call.invoked_at for call in additions)
     problems = []

@@ -1,4 +1,4 @@
-"""The checks of the transfers workload detect lost or duplicated transfers, and locks that are held too long."""
+"""How a run classifies cancelled transactions, and detects locks that are held too long."""
 
 import json
 from typing import Any
@@ -12,30 +12,10 @@ from chaos.expect import Measurements
 from chaos.locks import LockWatch
 from chaos.result import FaultSpan, Locks
 from chaos.scenario import Expectations
-from chaos.workloads.transfers import OPENING_BALANCE, Ledger, account_problems
 from testbed.harness.connection import Reply
 from wire import data_pb2 as pb
 
 pytestmark = pytest.mark.unit
-
-
-@pytest.mark.parametrize(
-    ("ledger", "balance", "transfers", "problem"),
-    [
-        (Ledger(transfers=3, balance=90), 90, 3, ""),
-        (Ledger(transfers=3, balance=90, unknown=1), 75, 4, ""),
-        (Ledger(transfers=3, balance=90), 90, 2, "3 were acknowledged"),
-        (Ledger(transfers=3, balance=90), 80, 4, "and 0 unknown"),
-        (Ledger(transfers=3, balance=90), 80, 3, "80 instead of 90"),
-        (Ledger(), 0, 0, f"0 instead of {OPENING_BALANCE}"),
-    ],
-    ids=["matches", "unknown transfer applied", "lost", "applied twice", "partly applied", "account missing"],
-)
-def test_balance_check_detects_lost_duplicated_and_partly_applied_money_transfers(
-    ledger: Ledger, balance: int, transfers: int, problem: str
-) -> None:
-    found = account_problems("a", ledger, balance, transfers)
-    assert [problem in text for text in found] == ([True] if problem else [])
 
 
 def reply(code: str, **members: Any) -> Reply:

@@ -8,10 +8,10 @@ from chaos import staleness, verdicts
 from chaos.clients.log import CallOutcome
 from chaos.clients.session import classify_reply
 from chaos.workloads.agreement import agreement
-from chaos.workloads.bank import ACCOUNTS, OPENING_BALANCE, TOTAL, observed
 from local.clients.replica_comparison import Comparison, Difference, PartitionComparison
 from testbed.harness.connection import Reply
-from testbed.histories.records import Action, Call, list_text
+from testbed.histories.records import Action, Call, list_text, totals_text
+from testbed.workloads.bank import ACCOUNTS, OPENING_BALANCE, TOTAL, balances_in
 
 pytestmark = pytest.mark.unit
 
@@ -95,12 +95,12 @@ def test_set_checker_detects_lost_elements_and_elements_that_were_never_written(
 
 @pytest.mark.parametrize(("debited", "credited", "holds"), [(5, 5, True), (5, 0, False), (105, 105, False)])
 def test_bank_check_fails_on_a_wrong_total_or_a_negative_balance(debited: int, credited: int, holds: bool) -> None:
-    state = bank([OPENING_BALANCE - debited, OPENING_BALANCE + credited, *[OPENING_BALANCE] * (ACCOUNTS - 2)])
-    assert bank_held(observed({"pk": {"S": "k"}, **state})) is holds
+    state = bank([OPENING_BALANCE - debited, OPENING_BALANCE + credited, *[OPENING_BALANCE] * (len(ACCOUNTS) - 2)])
+    assert bank_held(totals_text(balances_in({"pk": {"S": "k"}, **state}))) is holds
 
 
 def test_missing_bank_accounts_are_a_violation() -> None:
-    assert not bank_held(observed(None))
+    assert not bank_held(None)
 
 
 def bank_held(text: str | None) -> bool:

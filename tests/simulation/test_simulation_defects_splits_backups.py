@@ -140,7 +140,7 @@ class Script:
         await self._report(2)
         await self._check_that_the_copy_continues(arn)
         self._holds_loads, self._is_loading = True, False
-        restore = asyncio.create_task(user._restore_backup(arn, set(), user._done))
+        restore = asyncio.create_task(user._restore_backup(arn, set(), user.bank.acknowledged))
         await until(lambda: self._is_loading or restore.done())
         await self._split(2)
         self._holds_loads = False

@@ -97,7 +97,8 @@ class Script(run.RegionsRun):
 
     async def _write_all(self, region: str) -> None:
         writers = self.owner.replicas[region]
-        if not all(await asyncio.gather(*[writers._set(0, "Put", key, writers.next_value()) for key in KEYS])):
+        puts = [writers._set(0, "Put", key, writers.registers.next_value()) for key in KEYS]
+        if not all(await asyncio.gather(*puts)):
             raise self.world.violation(f"a write failed in {region}")
 
     def write_and_split(self, region: str, kind: int, split_region: str, first_hash: bytes) -> None:

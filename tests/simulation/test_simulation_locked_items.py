@@ -14,8 +14,8 @@ from node.monitoring.transaction_report import open_votes
 from replication.group import ReplicationSettings
 from simulation.base.world import World
 from simulation.cluster.assembly import Cluster
-from simulation.cluster.client import ClientResponse, RequestOutcome
 from simulation.scripted.quiet import quiet_knobs
+from testbed.workloads.port import ClientResponse, RequestOutcome
 
 pytestmark = [pytest.mark.simulation, pytest.mark.fast]
 

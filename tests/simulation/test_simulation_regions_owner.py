@@ -7,8 +7,8 @@ import pytest
 from jumping_clock import run_jumping
 
 from simulation.base.world import World
-from simulation.cluster.client import ClientResponse, RequestOutcome
 from simulation.regions import owner
+from testbed.workloads.port import ClientResponse, RequestOutcome
 from wire import catalog_pb2 as pb
 
 pytestmark = pytest.mark.unit

@@ -14,11 +14,11 @@ from node.machine.vector_cache import ReplicaBlocks
 from router.operations.search_vectors import _PagePending, _SearchRun
 from simulation.base.knobs import Encryption, Fault, Load
 from simulation.base.scaled_limits import seed_limits
+from simulation.base.table import key_item
 from simulation.base.world import Violation
 from simulation.faults.moves import Operator
 from simulation.faults.splitter import Splitter
 from simulation.workloads.indexes import BY_VALUE
-from simulation.workloads.registers import key_of
 from simulation.workloads.vectors import Search, Vectors
 from wire import catalog_pb2, data_pb2
 
@@ -140,7 +140,7 @@ def test_index_reads_are_not_stale_while_a_table_is_being_encrypted(cluster: Sea
         return cluster.request("DescribeTable", TableName=Vectors.table)["Table"]["ItemCount"]
 
     assert item_count() == 10
-    cluster.request("PutItem", TableName=Vectors.table, Item=key_of("indexed") | {"v": {"S": "old"}})
+    cluster.request("PutItem", TableName=Vectors.table, Item=key_item("indexed") | {"v": {"S": "old"}})
     cluster.poll_until(lambda: not cluster.vectors.pending_work())
     cluster.settle()
     complete = read_through_each_router()

@@ -7,17 +7,16 @@ from testbed.histories.features.base import Contents, Feature, FeatureFinding
 from testbed.histories.features.table import TAG
 from testbed.histories.stream_records import item_text, shortened
 
+# The accounts of testbed.workloads.transfers have the attribute "cash".
+_KEY_TYPES = {TAG: "S", "cash": "N"}
+
 
 class Indexes(Feature):
     """Two global indexes whose entries are moved by single writes, transactions, expiry and replication."""
 
-    @property
-    def _key_types(self) -> dict[str, str]:
-        return {TAG: "S", self.table.balance: "N"}
-
     async def enable(self) -> None:
         """Add the indexes in the home region, and wait until every region has them."""
-        for attribute, kind in self._key_types.items():
+        for attribute, kind in _KEY_TYPES.items():
             index = {
                 "IndexName": f"by-{attribute}",
                 "KeySchema": [{"AttributeName": attribute, "KeyType": "HASH"}],
@@ -37,7 +36,7 @@ class Indexes(Feature):
         """Scan each index in each region, and compare it with the table."""
         problems, entries = [], 0
         for region, items in contents.items():
-            for attribute in self._key_types:
+            for attribute in _KEY_TYPES:
                 name = f"by-{attribute}"
                 expected = Counter(item_text(item) for item in items if attribute in item)
                 found = Counter(map(item_text, await self.table.scan(region, name)))

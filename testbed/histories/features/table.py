@@ -52,8 +52,6 @@ class SharedTable:
     regions: Mapping[str, SendRequest]
     # The key attributes of the item with a given name.
     key_of: Callable[[str], Json]
-    # The number attribute of the accounts that transactions change.
-    balance: str
     function: FunctionHost
     # When the change with a given sequence number was logged, in milliseconds since the epoch.
     logged_ms: Callable[[int], int]

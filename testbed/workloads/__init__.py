@@ -1,0 +1,1 @@
+"""The workloads that can run on both simulated and real clusters. See OVERVIEW.md."""
