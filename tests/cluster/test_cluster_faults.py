@@ -201,7 +201,7 @@ def test_fault_command_sets_lists_and_clears_faults(cluster: LocalCluster, clien
     for arguments, expected in {
         ("cut", "n1", "zz"): "process or AZ 'zz' not found",
         ("cut", "r1", "r2"): "there is no link between r1 and r2",
-        ("az", "az-x"): "AZ 'az-x' not found",
+        ("isolate", "az-x"): "AZ 'az-x' not found",
     }.items():
         error = refusal(run_on, cluster, "fault", *arguments)
         assert expected in error.usage_message
