@@ -85,8 +85,7 @@ def access_warnings(settings: ClusterSettings, routers: Sequence[RouterSettings]
         except (NoResponse, Refused) as error:
             return [f"cannot get the status of the access file: {error}"]
         refusal = f"router {router.id} refused a change and keeps the last valid version: {report['problem']}"
-        # An older router reports no warnings.
-        return ([refusal] if report["problem"] else []) + list(report.get("warnings", ()))
+        return ([refusal] if report["problem"] else []) + list(report["warnings"])
 
     with ThreadPoolExecutor(len(routers)) as pool:
         return list(dict.fromkeys(line for lines in pool.map(fetch_warnings, routers) for line in lines))

@@ -128,7 +128,7 @@ def roll(context: typer.Context, data: DataOption = DEFAULT_FOLDER) -> None:
         return
     folder = ClusterFolder(data)
     survey = Surveyor(folder).poll()
-    require_recent_version(folder, survey)
+    require_recent_version(folder, survey.responses)
     lost = survey.written_off
     settings = folder.settings()
     # Check first that a stopped node will be able to start again.

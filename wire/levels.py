@@ -53,6 +53,6 @@ def rolling_refusal(statuses: Iterable[NodeStatus]) -> str:
     if not older:
         return ""
     return (
-        f"the cluster that runs on {', '.join(sorted(older))} is too old for a rolling upgrade to this version; "
+        f"the cluster that runs on {', '.join(sorted(older))} is too old for this version; "
         "stop all its nodes and routers first, and then start them with this version"
     )

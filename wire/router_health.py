@@ -13,8 +13,6 @@ from wire.http_client import HttpClient, HttpError, http_url
 from wire.tls_roles import ROUTER
 
 HEALTH_PATH = "/writes"
-# Routers that predate HEALTH_PATH serve this path, which reports whether they are connected to a majority.
-_LEGACY_PATH = "/majority"
 # A router's response is one short line, but another program on the port might send more.
 _RESPONSE_BYTES_MAX = 4096
 # The reasons why a responding router does not serve. Each forms a sentence when it follows the router's name.
@@ -62,8 +60,6 @@ def fetch_health(
     try:
         with closing(client):
             response = client.request("GET", HEALTH_PATH)
-            if response.status == 404:
-                response = client.request("GET", _LEGACY_PATH)
     except HttpError as error:
         return RouterHealth(False, _REASONS.get(type(error.__cause__), str(error)))
     return _check_identity(_parse_health(response.status, response.body), router_id, cluster_id)
@@ -71,8 +67,6 @@ def fetch_health(
 
 def _parse_health(status: int, body: bytes) -> RouterHealth:
     text = body.decode("utf-8", errors="replace").strip()
-    if status == 200 and text.startswith("healthy"):
-        return RouterHealth(True)
     try:
         health = json.loads(text)
         return RouterHealth(
@@ -80,7 +74,7 @@ def _parse_health(status: int, body: bytes) -> RouterHealth:
             str(health["reason"]),
             str(health["router"]),
             str(health["cluster_id"]),
-            bool(health.get("compiled")),
+            bool(health["compiled"]),
         )
     except ValueError, TypeError, KeyError:
         # Another program's page can be long, and its first line is enough to identify it.

@@ -75,7 +75,7 @@ def resolve_here(
     running = running_in(folder, wanted)
     if running:
         # Check this before the stored settings change, because an older version could not read them.
-        require_recent_version(folder, Surveyor(folder).poll())
+        require_recent_version(folder, Surveyor(folder).poll().responses)
     wanted = with_security(wanted, last_security(folder), folder.path, secure=secure)
     require_stopped(folder, wanted, running)
     retired: set[int] = set()

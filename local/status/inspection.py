@@ -8,6 +8,7 @@ from local.clients.status_probe import NodeResponse, RouterResponse, query_clust
 from local.data_dir.folder import ClusterFolder
 from local.status.cluster_status import ClusterStatus, collect
 from local.status.faults import FaultReport, fault_report
+from local.status.member_discovery import require_recent_version
 from topology.settings.certificates import operator_certificates
 from topology.settings.cluster import ClusterSettings
 from topology.status.faults import FAILS_WRITES
@@ -37,6 +38,7 @@ def inspect_cluster(folder: ClusterFolder, *, rechecks: bool = False) -> Inspect
     """
     settings, cluster_id = settings_with_all_routers(folder), folder.cluster_id()
     nodes, routers = query_cluster(settings, cluster_id)
+    require_recent_version(folder, nodes)
     pids = {record.name: record.pid for record in ProcessTable(folder.run_path).live(settings.zones)}
     cache_nodes = query_cache_nodes(settings.dax.nodes, cluster_id, operator_certificates(settings))
     found = collect(settings, cluster_id, nodes, routers, pids, cache_nodes)

@@ -3,6 +3,7 @@
 This also works in a read-only directory, because the discovered members are kept in memory too.
 """
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from local.base.errors import CommandError
@@ -126,7 +127,7 @@ def operator_for(folder: ClusterFolder) -> Operator:
     return Surveyor(folder).operator()
 
 
-def require_recent_version(folder: ClusterFolder, survey: Survey) -> None:
-    """Raise CommandError if processes of this version cannot run beside the nodes that responded."""
-    if too_old := rolling_refusal(survey.statuses.values()):
+def require_recent_version(folder: ClusterFolder, responses: Iterable[NodeResponse]) -> None:
+    """Raise CommandError if this version cannot work with the nodes that responded."""
+    if too_old := rolling_refusal(one.status for one in responses if one.status is not None):
         raise CommandError(too_old, hint=f"run `{folder.commands.down}`, and then `{folder.commands.up}`")

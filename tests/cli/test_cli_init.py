@@ -14,6 +14,7 @@ from local.base.errors import CommandError
 from local.clients.status_probe import query_routers
 from local.data_dir.folder import ClusterFolder
 from local.settings.config_file import DEFAULT_CONFIG, settings_to_start
+from wire.router_health import RouterHealth
 
 pytestmark = pytest.mark.unit
 
@@ -103,7 +104,7 @@ class Healthy(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         self.send_response(200)
         self.end_headers()
-        self.wfile.write(b"healthy: dynamodb.us-east-1")
+        self.wfile.write(RouterHealth(True).to_json())
 
     def log_message(self, format: str, *args: object) -> None:
         pass

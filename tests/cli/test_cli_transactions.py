@@ -1,10 +1,7 @@
 """`trizone transactions`: its tables, and a node whose version does not support the request."""
 
 import io
-from concurrent import futures
-from contextlib import closing
 
-import grpc
 import pytest
 from rich.console import Console
 
@@ -12,8 +9,6 @@ from cli.transactions import ROWS_SHOWN, tables
 from topology.base.transaction_outcome import new_id
 from topology.status.transaction_view import view_of
 from wire import data_pb2 as pb
-from wire.channels import Channels
-from wire.transaction_reports import fetch_transactions
 
 pytestmark = pytest.mark.unit
 
@@ -47,15 +42,3 @@ def test_long_list_of_ended_transactions_is_truncated_with_a_note() -> None:
     text = shown(pb.TransactionsReply(ended=ended))
     assert text.count("committed") == text.count("Music") == ROWS_SHOWN
     assert f"{ROWS_SHOWN} of {ROWS_SHOWN + 5} (--json shows all)" in text
-
-
-def test_transactions_command_reports_a_node_too_old_to_support_transactions() -> None:
-    # A server without the method responds like such a node.
-    server = grpc.server(futures.ThreadPoolExecutor(1))
-    port = server.add_insecure_port("127.0.0.1:0")
-    server.start()
-    try:
-        with closing(Channels({"n1": f"127.0.0.1:{port}"})) as channels:
-            assert fetch_transactions(channels, "c", 5.0) == {"n1": "runs a version that does not support transactions"}
-    finally:
-        server.stop(0).wait()

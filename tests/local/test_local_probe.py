@@ -58,12 +58,10 @@ NO_MAJORITY = RouterHealth(True, "cannot reach a majority", "r1", "c-1")
             False,
             "its address is in use by router r1 of cluster c-2",
         ),
-        ({"/majority": (200, b"healthy: dynamodb.us-east-1.amazonaws.com ")}, True, ""),
-        ({"/majority": (503, b"unavailable: x\n")}, False, "HTTP 503: unavailable: x"),
         ({"/writes": (200, b"[]")}, False, "HTTP 200: []"),
         ({}, False, "HTTP 404: nothing here"),
     ],
-    ids=["serves", "no majority", "another cluster", "older router", "older router, cut off", "not a router", "404"],
+    ids=["serves", "no majority", "another cluster", "not a router", "404"],
 )
 def test_health_probe_derives_state_and_reason_from_the_response(
     serving: Callable[[Responses], int], responses: Responses, serves: bool, reason: str

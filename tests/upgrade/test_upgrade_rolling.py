@@ -222,7 +222,8 @@ def test_older_cluster_refuses_a_rolling_upgrade_and_is_stopped_and_started(earl
         client = start_earlier(earlier, data)
         load, before, stored = Load(client), pids(earlier, data), (data / "cluster.yaml").read_text()
         load.start()
-        assert "stop all its nodes" in refusal(run_trizone, "upgrade", "--data", data).message
+        for name in ("upgrade", "status"):
+            assert "stop all its nodes" in refusal(run_trizone, name, "--data", data).message
         assert pids(earlier, data) == before
         earlier_trizone(earlier, data, "stop", "n3")
         for command in (["start", "n3"], ["up", "--detach", "--config", str(tmp_path / "cluster.yaml")]):
