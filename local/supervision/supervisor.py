@@ -29,7 +29,6 @@ from local.status.member_discovery import Surveyor
 from local.supervision.children import Children, allow_many_children
 from local.supervision.spawning import Launcher
 from local.supervision.waits import (
-    Echo,
     await_cache_nodes,
     await_leaders,
     await_nodes,
@@ -49,6 +48,8 @@ POLL_INTERVAL_S = 0.04
 # How often a foreground supervisor checks for processes from `trizone start`. Exits are noticed immediately.
 WATCH_INTERVAL_S = 1.0
 LOG_LINES_SHOWN = 12
+
+Echo = Callable[[str], None]
 
 
 class Supervisor:

@@ -15,14 +15,16 @@ from topology.status.lost_writes import awaiting_founders
 
 HAND_OVER_TIMEOUT_S = 5.0
 
-Echo = Callable[[str], None]
 Poll = Callable[[], ClusterStatus]
 # Waits between polls, given a description of what is still missing. It raises an exception to abort the wait.
 Pause = Callable[[str], None]
 
 
 def await_nodes(
-    poll: Callable[[], Sequence[NodeResponse]], running: Callable[[], frozenset[str]], pause: Pause, echo: Echo
+    poll: Callable[[], Sequence[NodeResponse]],
+    running: Callable[[], frozenset[str]],
+    pause: Pause,
+    echo: Callable[[str], None],
 ) -> None:
     """Wait until every node that `poll` queries responds. `running` returns the processes that run on this machine."""
     silent: dict[str, str] | None = None
@@ -46,7 +48,7 @@ def await_routers(
     waiting: Sequence[RouterSettings],
     poll: Callable[[Sequence[RouterSettings]], Sequence[RouterResponse]],
     pause: Pause,
-    echo: Echo,
+    echo: Callable[[str], None],
 ) -> None:
     while waiting:
         ready = {response.router_id: response for response in poll(waiting)}
@@ -64,7 +66,7 @@ def await_cache_nodes(
     waiting: Sequence[CacheNodeSettings],
     poll: Callable[[Sequence[CacheNodeSettings]], Sequence[CacheNodeResponse]],
     pause: Pause,
-    echo: Echo,
+    echo: Callable[[str], None],
 ) -> None:
     while waiting:
         problems = {response.node_id: response.problem for response in poll(waiting) if response.problem}
@@ -76,7 +78,7 @@ def await_cache_nodes(
             pause(", ".join(f"cache node {name}: {why}" for name, why in problems.items()))
 
 
-def await_leaders(poll: Poll, pause: Pause, echo: Echo) -> None:
+def await_leaders(poll: Poll, pause: Pause, echo: Callable[[str], None]) -> None:
     """Wait until every partition has a leader, and report the progress."""
     catalog_leader, with_leader = "", 0
     while True:
