@@ -17,7 +17,7 @@ from local.base.signals import StopRequests
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from local.data_dir.ownership import require_own_ports
 from local.security.root_key import require_root_key
-from local.status.member_discovery import current_settings
+from local.status.member_discovery import Surveyor, current_settings, require_recent_version
 from local.supervision.supervisor import Supervisor
 from runtime.clock import SystemClock
 from runtime.pauses import resume
@@ -47,6 +47,9 @@ def start(name: NameArgument, data: DataOption = DEFAULT_FOLDER, rebuild: Rebuil
         title = cluster.title(name)
         cluster.require_member(name)
         options: tuple[str, ...] = ()
+        # A node that is started on its data checks this itself.
+        if (rebuild or name not in cluster.node_names) and name not in cluster.running():
+            require_recent_version(folder, Surveyor(folder).poll().responses)
         if rebuild:
             _set_data_aside(cluster, folder, settings, name)
             options = ("--rebuild",)

@@ -108,6 +108,7 @@ class Surveyor:
                 cause = f"no node responded within {timeout_s:g} s ({reasons})"
                 raise CommandError(cause, hint=busy_hint(self.folder.commands))
             raise CommandError("no node is responding", hint=hint)
+        require_recent_version(self.folder, survey.responses)
         return survey
 
     def operator(self) -> Operator:

@@ -108,18 +108,8 @@ def prove(scenarios: Sequence[str] = SCENARIOS) -> int:
             ensure_support_images(say, cache_folder())
             passed = _run("boto3 session and tests", [sys.executable, "-m", "pytest", "-q", "tests/compose"])
             for name in scenarios:
-                command = [
-                    sys.executable,
-                    "-m",
-                    "trizone_server",
-                    "chaos",
-                    "run",
-                    name,
-                    "--against",
-                    "compose",
-                    "--report",
-                ]
-                command.append(str(cache_folder() / "reports" / name))
+                command = [sys.executable, "-m", "trizone_server", "chaos", "run", name, "--against", "compose"]
+                command += ["--report", str(cache_folder() / "reports" / name)]
                 passed &= _run(f"chaos scenario {name}", command)
             left = [name for name in left_behind() if name not in before]
             for name in left:

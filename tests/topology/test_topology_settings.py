@@ -368,7 +368,7 @@ def test_invalid_private_link_settings_are_refused_with_the_cause(text: str, pro
 
 def test_settings_that_enable_encryption_stay_readable_by_the_last_release() -> None:
     written = load_settings("security: {encryption: all}", "cluster.yaml").model_dump(mode="json")
-    assert written["security"].keys() == {"encryption", "root_key_file", "access_file", "certificates"}
+    assert written["security"].keys() == {"encryption", "root_key_file"}
 
 
 def test_error_rate_without_fault_injection_is_refused() -> None:

@@ -40,7 +40,8 @@ def earlier(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
     packed = subprocess.run(["git", "archive", request.param], cwd=ROOT, capture_output=True, check=False)
     if packed.returncode:
         pytest.skip(f"this checkout has no commit {request.param}")
-    directory = tmp_path_factory.mktemp(request.param, numbered=False)
+    directory = tmp_path_factory.mktemp("source") / request.param
+    directory.mkdir()
     subprocess.run(["tar", "-x", "-C", directory], input=packed.stdout, check=True)
     # Those versions ask a name server for the name of each address that they listen on.
     (directory / "sitecustomize.py").write_text("import socket\nsocket.getfqdn = str\n")
@@ -222,11 +223,15 @@ def test_older_cluster_refuses_a_rolling_upgrade_and_is_stopped_and_started(earl
         client = start_earlier(earlier, data)
         load, before, stored = Load(client), pids(earlier, data), (data / "cluster.yaml").read_text()
         load.start()
-        for name in ("upgrade", "status"):
-            assert "stop all its nodes" in refusal(run_trizone, name, "--data", data).message
+        for command in ("upgrade", "status", "node add", "router add", "partition split 1"):
+            assert "stop all its nodes" in refusal(run_trizone, *command.split(), "--data", data).message
         assert pids(earlier, data) == before
         earlier_trizone(earlier, data, "stop", "n3")
-        for command in (["start", "n3"], ["up", "--detach", "--config", str(tmp_path / "cluster.yaml")]):
+        for command in (
+            ["start", "n3"],
+            ["start", "n3", "--rebuild"],
+            ["up", "--detach", "--config", str(tmp_path / "cluster.yaml")],
+        ):
             with pytest.raises(AssertionError, match=r"n1, n2 is too old"):
                 run_in_subprocess(data, *command)
         earlier_trizone(earlier, data, "start", "n3")
@@ -248,3 +253,12 @@ def test_older_cluster_refuses_a_rolling_upgrade_and_is_stopped_and_started(earl
         if load is not None:
             load.stop()
         run_in_process(data, "down")
+
+
+@pytest.mark.parametrize("earlier", [BELOW_FLOOR, LATEST], indirect=True)
+def test_earlier_version_reads_the_settings_that_init_writes_for_containers(earlier: Path, tmp_path: Path) -> None:
+    """`init` runs before the first new node, which may refuse the upgrade or be rolled back."""
+    config, data = ("--config", str(earlier / "deploy/cluster.yaml")), tmp_path / "data"
+    earlier_trizone(earlier, data, "init", *config)
+    run_in_subprocess(data, "init", *config)
+    earlier_trizone(earlier, data, "init", *config)

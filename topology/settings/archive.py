@@ -10,7 +10,7 @@ from pydantic import Field
 
 from runtime.texts import codec_name
 from topology.settings.functions import Credential, Endpoint, is_path, must_be
-from topology.settings.values import Section
+from topology.settings.values import Section, SparseSection
 
 S3_SCHEME: Final = "s3://"
 BUCKET_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,254}")
@@ -38,7 +38,7 @@ class ArchiveSettings(Section):
     incremental_export_ms_min: Annotated[int, Field(ge=0, le=_DAY_MS)] = 900_000
 
 
-class S3Settings(Section):
+class S3Settings(SparseSection):
     """Where buckets are stored: on the S3-compatible server at `endpoint`, or otherwise in local directories."""
 
     endpoint: Endpoint = ""
@@ -50,3 +50,5 @@ class S3Settings(Section):
     import_encoding: Annotated[
         str, must_be(lambda text: not text or codec_name(text), "an encoding such as cp1252")
     ] = ""
+
+    omitted_keys = ("credential_chain", "import_encoding")

@@ -4,7 +4,7 @@ from typing import Annotated
 
 from pydantic import Field
 
-from topology.settings.values import Section
+from topology.settings.values import SparseSection
 
 _Units = Annotated[int, Field(ge=1, le=1_000_000_000)]
 _Bytes = Annotated[int, Field(ge=1, le=1 << 40)]
@@ -12,7 +12,7 @@ _Seconds = Annotated[int, Field(ge=1, le=3600)]
 _Periods = Annotated[int, Field(ge=1, le=60)]
 
 
-class CapacitySettings(Section):
+class CapacitySettings(SparseSection):
     """The `capacity` section. The defaults are the values that AWS documents."""
 
     throttling: bool = False
@@ -31,3 +31,5 @@ class CapacitySettings(Section):
     scaling_period_s: _Seconds = 60
     scale_out_periods: _Periods = 2
     scale_in_periods: _Periods = 15
+
+    omitted_keys = ("vector_search_bytes", "vector_write_bytes")

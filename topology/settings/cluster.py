@@ -154,7 +154,7 @@ class TimeoutSettings(Section):
     index_wait_ms: Annotated[int, Field(ge=0, le=INDEX_WAIT_MS_MAX)] = 0
 
 
-class LimitSettings(Section):
+class LimitSettings(SparseSection):
     """Limits on queues and resources (invariant 8 in docs/development/architecture.md)."""
 
     request_body_bytes_max: Annotated[int, Field(ge=1024, le=32 * MIB)] = 16 * MIB
@@ -166,6 +166,8 @@ class LimitSettings(Section):
     router_memory_bytes: MemoryBytes = 0
     tables_max: Annotated[int, Field(ge=1, le=100_000)] = 2500
     function_processes_max: Annotated[int, Field(ge=1, le=1024)] = 32
+
+    omitted_keys = ("function_processes_max",)
 
 
 class BackgroundSettings(Section):
@@ -191,12 +193,14 @@ class StreamSettings(Section):
     when_full: Literal["throttle", "trim"] = "throttle"
 
 
-class FaultInjectionSettings(Section):
+class FaultInjectionSettings(SparseSection):
     """Whether nodes accept fault injection commands (node.faults). Never enable this in production."""
 
     enabled: bool = False
     read_error_rate: Annotated[float, Field(ge=0, le=1)] = 0
     write_error_rate: Annotated[float, Field(ge=0, le=1)] = 0
+
+    omitted_keys = ("read_error_rate", "write_error_rate")
 
     @model_validator(mode="after")
     def _rates_take_effect(self) -> Self:

@@ -5,13 +5,13 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from topology.base.ring import PARTITIONS_MAX
-from topology.settings.values import Section
+from topology.settings.values import Section, SparseSection
 
 _DAY_MS = 24 * 3600 * 1000
 _Count = Annotated[int, Field(ge=1, le=PARTITIONS_MAX)]
 
 
-class PartitionSettings(Section):
+class PartitionSettings(SparseSection):
     """How the hash ring is partitioned. On few cores, fewer partitions are faster because their batches are larger."""
 
     count: _Count = 6
@@ -21,6 +21,8 @@ class PartitionSettings(Section):
     # Where leaders are preferred. `trizone up` and `init` replace `auto` with one of the other values
     # (local.settings.resolve). An unresolved `auto` acts as `spread`.
     leaders: Literal["auto", "spread", "one_az"] = "auto"
+
+    omitted_keys = ("count_max",)
 
     @property
     def count_limit(self) -> int:

@@ -33,7 +33,7 @@ class SecuritySettings(SparseSection):
     # The web pages that may call the cluster, besides those on this machine.
     allowed_origins: tuple[Annotated[str, must_be(is_pattern, "an origin such as https://example.com")], ...] = ()
 
-    omitted_keys = ("allowed_origins",)
+    omitted_keys = ("access_file", "certificates", "allowed_origins")
 
     @property
     def origins(self) -> tuple[str, ...]:

@@ -34,8 +34,8 @@ class Section(BaseModel):
 class SparseSection(Section):
     """A section whose `omitted_keys` are not written while they have their defaults.
 
-    Whoever reads the file then does not take them for the user's choice. List every key that is newer than the last
-    release too: it reads the same resolved file during a rolling upgrade, and rejects unknown keys.
+    Whoever reads the file then does not take them for the user's choice. List every new key too, because releases
+    reject unknown keys. In containers, `trizone init` rewrites the file before a node can refuse a rolling upgrade.
     """
 
     omitted_keys: ClassVar[tuple[str, ...]]
