@@ -155,14 +155,15 @@ DEFECTS = {
 # These only save time. If one stops finding its defect, the search continues from there.
 FIRST_SEEDS = {
     ignore_the_boot_id: 59,
-    trust_terms_alone: 1007,
-    move_a_parent_right_after_its_split: 150,
-    read_from_an_old_state: 19,
-    give_the_old_and_the_new_voter_a_vote_each: 10,
+    trust_terms_alone: 1294,
+    move_a_parent_right_after_its_split: 196,
+    read_from_an_old_state: 26,
+    give_the_old_and_the_new_voter_a_vote_each: 80,
     install_snapshots_without_members: 11,
     leave_the_data_of_deleted_replicas: 11,
     vote_twice: 6,
-    campaign_only_once: 26,
+    campaign_only_once: 32,
+    change_two_members_at_once: 10,
     start_an_empty_disk_without_marks: 20,
 }
 
