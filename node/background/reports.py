@@ -5,6 +5,7 @@ was down. Every node, leader or not, responds with its catalog if that is newer 
 """
 
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from copy import deepcopy
 from typing import Any, Final
 
@@ -12,6 +13,8 @@ import grpc
 import grpc.aio
 
 from node.hosting.host import NodeHost
+from runtime.latency import ROUND_TRIP_S_MAX
+from runtime.tasks import TaskOwner
 from topology.placement.assignment import CATALOG_PARTITION
 from topology.placement.moves import find, holders
 from wire import data_pb2, services
@@ -48,6 +51,9 @@ class ReportSender:
         self._relayed: dict[str, RepeatedCall] = {}
         self._last_leader = ""
         self._searches = 0
+        self._tasks = TaskOwner()
+        # The nodes that are being asked for a first catalog in the background.
+        self._fetching: set[str] = set()
 
     async def send(self, report: data_pb2.NodeReport) -> data_pb2.NodeReportReply | None:
         """Send a report. Returns the reply if the catalog's leader accepted it, so this node's catalog is current."""
@@ -107,6 +113,9 @@ class ReportSender:
             reply: data_pb2.NodeReportReply = await call(report, timeout=timeout_s)
         except BROKEN:
             self._detours.suspect(node_id)
+            if self._host.catalog is None and node_id not in self._fetching and node_id not in latencies.links:
+                self._fetching.add(node_id)
+                self._tasks.start(f"catalog:{node_id}", self._fetch_catalog(node_id, address, report))
             return None
         if not self._take_catalog(reply):
             return None
@@ -125,6 +134,20 @@ class ReportSender:
         }
         self._host.confirm_catalog(confirmed)
 
+    async def _fetch_catalog(self, node_id: str, address: str, report: data_pb2.NodeReport) -> None:
+        """Repeat a report with enough time for a link that is too slow for a Raft stream, and so for pings.
+
+        The search goes on meanwhile, as the node may be down.
+        """
+        channel = self._open_channel(address)
+        try:
+            call = self._shape_call(node_id, _report_stream(channel))
+            with suppress(*BROKEN):
+                self._take_catalog(await call(report, timeout=_CALL_TIMEOUT_S + ROUND_TRIP_S_MAX))
+        finally:
+            self._fetching.remove(node_id)
+            await channel.close()
+
     def _take_catalog(self, reply: data_pb2.NodeReportReply) -> bool:
         """Adopt the reply's catalog, if it has one. Return False if it is from another cluster or unusable."""
         if reply.HasField("catalog"):
@@ -135,5 +158,6 @@ class ReportSender:
         return True
 
     async def close(self) -> None:
+        await self._tasks.close()
         for channel in self._channels.values():
             await channel.close()

@@ -29,8 +29,10 @@ def create_group(
     """Add to the batch an empty log that follows the parent's entry at `index`, for a split in `term`."""
     put_membership(store, group_id, first_membership(voters))
     # A child that starts from an entry before the split must not claim the split's term in an election.
-    log_term = parent.term_at(index) if parent.first_index <= index <= parent.last_index else term
-    put_base(store, group_id, index, log_term, parent.checksum_at(index))
+    if parent.first_index <= index <= parent.last_index:
+        put_base(store, group_id, index, parent.term_at(index), parent.checksum_at(index))
+    else:
+        put_base(store, group_id, index, term, 0)
     put_hard_state(store, group_id, term, None)
     inherit_mark(store, group_id, parent)
 

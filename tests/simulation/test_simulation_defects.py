@@ -117,7 +117,7 @@ DEFECTS = [
         loads=_INDEXES,
         overrides=_ONE_STEP,
         found_as="differs from the items",
-        first_seed=48,
+        first_seed=9,
     ),
     Defect(defect=end_backfills_after_the_first_step, loads=_INDEXES, found_as="is filled and differs from the items"),
     Defect(
@@ -129,7 +129,7 @@ DEFECTS = [
         defect=grant_rebuilds_without_confirmations,
         faults=(Fault.LOST_DISK, Fault.TRANSFER),
         found_as="voted for|without committed entry|was committed|not linearizable|contradicts|would truncate",
-        first_seed=31,
+        first_seed=37,
     ),
 ]
 

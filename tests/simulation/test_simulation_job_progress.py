@@ -21,7 +21,7 @@ _CONNECTION = "keeps a connection open; requests must succeed again after the fa
 _FOLLOWER = "keeps a copy of settings up to date, and has no backlog"
 # Why a task has no row.
 NOT_JOBS = {
-    **dict.fromkeys(("{}-call", "name", "request", "draw-units", "journal:{}"), _REQUEST),
+    **dict.fromkeys(("{}-call", "name", "request", "draw-units", "journal:{}", "catalog:{}"), _REQUEST),
     **dict.fromkeys(("link:{}", "region:{}", "find-nodes", "cache-cluster"), _CONNECTION),
     **dict.fromkeys(
         ("detours", "detour:{}", "relay:{}"), "carries traffic around a cut link, for jobs that have a row"

@@ -54,7 +54,7 @@ class Router:
         for host in [machine.process.host for machine in self.database.machines.values() if machine.process]:
             host.hurry()
             status = data_pb2.NodeStatus(node_id=host.settings.node_id, catalog_version=host.catalog_version)
-            status.layout.CopyFrom(layout_of(host.catalog))
+            status.layout.CopyFrom(layout_of(host.catalog or catalog_pb2.Catalog()))
             for number, replica in host.replicas.items():
                 group = replica.group
                 status.replicas.add(
