@@ -32,7 +32,7 @@ DEFECTS = [
         first_seed=57,
     ),
     Defect(defect=broken.write_locked_items, loads=_BOTH, overrides=_SLOW, found_as=f"{_NO_ORDER}|{_PARTIAL}"),
-    Defect(defect=broken.abort_without_querying_the_votes, loads=_BOTH, faults=_TORN, found_as=_PARTIAL, first_seed=8),
+    Defect(defect=broken.abort_without_querying_the_votes, loads=_BOTH, faults=_TORN, found_as=_PARTIAL, first_seed=3),
 ]
 
 
