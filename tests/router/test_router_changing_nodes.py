@@ -94,8 +94,10 @@ class Channel:
     def stream_stream(self, *_: object, **_codecs: object) -> Callable[[], Channel]:
         return lambda: self
 
-    async def write(self, frame: pb.RouterFrame) -> None:
+    async def write(self, frame: pb.RouterFrame | pb.RelayFrame) -> None:
         node = self._reach()
+        if isinstance(frame, pb.RelayFrame):
+            raise rpc_error(grpc.StatusCode.UNAVAILABLE, "no detour")
         node.operations += frame.operations
         node.acknowledged = max(node.acknowledged, frame.catalog_version)
         node.was_notified_of_encryption |= frame.is_encrypting

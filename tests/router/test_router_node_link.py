@@ -17,6 +17,7 @@ from router.routing.node_link import NodeLink
 from runtime.clock import SystemClock
 from wire import data_pb2 as pb
 from wire import services
+from wire.levels import LEVEL
 
 pytestmark = pytest.mark.integration
 
@@ -70,7 +71,7 @@ class Node:
         if self.refusals:
             self.refusals -= 1
             await context.abort(self.status, "not now")
-        yield pb.NodeFrame(hello=pb.NodeHello(node_id="n1", cluster_id="c", az="az-a"))
+        yield pb.NodeFrame(hello=pb.NodeHello(node_id="n1", cluster_id="c", az="az-a", level=LEVEL))
         await self.disconnect.wait()
 
 
