@@ -67,7 +67,6 @@ def cluster(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[LocalClu
         yield cluster
 
 
-@pytest.mark.fast
 def test_a_cluster_grows_and_shrinks_without_a_failed_request(cluster: LocalCluster) -> None:
     data = cluster.data
     assert "no other node in az-a can take over" in refusal(run_on, cluster, "node", "remove", "n1").message

@@ -78,7 +78,6 @@ def table(cluster: LocalCluster) -> Iterator[Table]:
         yield Table(cluster, db)
 
 
-@pytest.mark.fast
 def test_reader_resumes_from_any_checkpoint_across_shard_rollovers(table: Table) -> None:
     for _ in range(3):
         table.write(rolls_over=True)

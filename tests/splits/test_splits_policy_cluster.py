@@ -15,7 +15,7 @@ from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until
 from wire import catalog_pb2 as pb
 
-pytestmark = [pytest.mark.cluster, pytest.mark.fast]
+pytestmark = pytest.mark.cluster
 
 SCHEMA = KeySchema(KeyAttribute("pk", "S"))
 SETTINGS = {
