@@ -49,7 +49,9 @@ def started(directory: Path, faults: str | None, *arguments: object) -> Iterator
     if faults is not None:
         (directory / "short.yaml").write_text(SCENARIO % faults)
         arguments = (directory / "short.yaml", *arguments)
-    command = module_command("chaos", "run", "--json", "--report", str(directory), *map(str, arguments))
+    command = module_command(
+        "trizone_server", "chaos", "run", "--json", "--report", str(directory), *map(str, arguments)
+    )
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         try:
             yield process
