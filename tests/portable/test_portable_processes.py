@@ -153,7 +153,8 @@ def test_supervisor_raises_the_soft_open_file_limit_without_output(mac, tmp_path
     script = """
 import resource, sys
 from pathlib import Path
-from local.data_dir.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
+from local.data_dir.folder import ClusterFolder
+from local.settings.config_file import SHIPPED_CONFIG, read_settings
 from local.base.signals import StopRequests
 from local.supervision.supervisor import Supervisor
 resource.setrlimit(resource.RLIMIT_NOFILE, (256, int(sys.argv[2])))
